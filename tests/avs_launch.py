@@ -12,7 +12,8 @@ import yaml
 from real_safe import RealSafe
 from typer.testing import CliRunner
 
-from hourglass.avs.deployment import KEYS, MANAGER, open_deployment
+from hourglass.avs.deployment import KEYS, MANAGER
+from hourglass.avs.discovery import open_deployment
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account

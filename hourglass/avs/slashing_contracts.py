@@ -5,17 +5,14 @@ which EigenLayer connects only after a delay in which operators can leave.
 """
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from hourglass.avs.config import SLASHABLE_S, OperatorSetConfig, SlashingConfig
+from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, Terms
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.reducers import ALL_BPS
-
-if TYPE_CHECKING:
-    from hourglass.avs.deployment import AvsDeployment, Site
 
 
 def build_terms(slashing: SlashingConfig, entry: OperatorSetConfig) -> Terms:
@@ -25,7 +22,7 @@ def build_terms(slashing: SlashingConfig, entry: OperatorSetConfig) -> Terms:
     return Terms(strategies, wads, slashing.veto_window_s, SLASHABLE_S, slashing.veto_window_s)
 
 
-async def place_slashing(deployment: "AvsDeployment", slashing: SlashingConfig) -> None:
+async def place_slashing(deployment: AvsDeployment, slashing: SlashingConfig) -> None:
     """Give the stake chain a slasher, and a judge if the state machine is there. Raises ChainError or ConfigError."""
     site = deployment.stake
     site.addresses.pop("judge", None)
@@ -42,7 +39,7 @@ async def place_slashing(deployment: "AvsDeployment", slashing: SlashingConfig) 
             )
 
 
-async def _place_slasher(deployment: "AvsDeployment", slashing: SlashingConfig) -> None:
+async def _place_slasher(deployment: AvsDeployment, slashing: SlashingConfig) -> None:
     site = deployment.stake
     # A recorded slasher may be of an earlier build, whose address this release would not choose.
     if "slasher" in site.addresses and await _adopt_slasher(deployment, slashing):
@@ -56,7 +53,7 @@ async def _place_slasher(deployment: "AvsDeployment", slashing: SlashingConfig) 
     raise _no_address_left("slasher")
 
 
-async def _adopt_slasher(deployment: "AvsDeployment", slashing: SlashingConfig) -> bool:
+async def _adopt_slasher(deployment: AvsDeployment, slashing: SlashingConfig) -> bool:
     """Return True if the placed slasher is still unconfigured or matches the file, and then place its judge too."""
     site = deployment.stake
     slasher = Slasher(deployment.slashing_scope, site.addresses["slasher"])
@@ -79,7 +76,7 @@ async def _adopt_slasher(deployment: "AvsDeployment", slashing: SlashingConfig) 
     return site is not deployment.source
 
 
-async def _place_judge(deployment: "AvsDeployment") -> None:
+async def _place_judge(deployment: AvsDeployment) -> None:
     site, machine = deployment.source, deployment.source.addresses["state_machine"]
     for salt in SALTS:
         _place_again(
@@ -97,16 +94,16 @@ async def _place_judge(deployment: "AvsDeployment") -> None:
     raise _no_address_left("judge")
 
 
-def _place_again(site: "Site", role: str, contract: str, salt: bytes, *arguments: Address) -> None:
+def _place_again(site: Site, role: str, contract: str, salt: bytes, *arguments: Address) -> None:
     site.addresses.pop(role, None)
     site.place(role, contract, *arguments, salt=salt)
 
 
-async def _knows_every_curve(deployment: "AvsDeployment", judge: Address) -> bool:
+async def _knows_every_curve(deployment: AvsDeployment, judge: Address) -> bool:
     return not _has_ecdsa_set(deployment) or any(await deployment.source.read(JUDGE, judge, "ecdsaVerifier"))
 
 
-def _has_ecdsa_set(deployment: "AvsDeployment") -> bool:
+def _has_ecdsa_set(deployment: AvsDeployment) -> bool:
     return any(entry.curve == "ecdsa" for entry in deployment.config.operator_sets)
 
 

@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from hourglass.avs.deployment import TIMELOCK, AvsDeployment, open_deployment
+from hourglass.avs.deployment import TIMELOCK, AvsDeployment
+from hourglass.avs.discovery import open_deployment
 from hourglass.cli.avs.check import check
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.avs.init import init

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 from pydantic import TypeAdapter, ValidationError
 
-from hourglass.avs.deployment import open_deployment
+from hourglass.avs.discovery import open_deployment
 from hourglass.avs.values import Amount
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.common.duration_options import duration_option

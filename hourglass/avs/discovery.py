@@ -1,0 +1,155 @@
+"""Finds the contracts of an AVS, whether or not they exist yet.
+
+An address comes from the first of: the AVS file's `contracts`, the record, the state machine, and the CREATE2 address
+of this release's contract. Every owner and initializer is a constructor argument. Whoever deploys a contract first
+therefore creates exactly the contract that `apply` would have created.
+"""
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+
+from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain
+from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.record import Record
+from hourglass.avs.slashing_contracts import place_slashing
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import SALT
+from hourglass.chain.endpoints.opening import open_endpoints
+from hourglass.chain.view_calls import ContractCalls
+from hourglass.common.keccak import keccak
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
+
+
+@asynccontextmanager
+async def open_deployment(config: AvsConfig, record: Record) -> AsyncIterator[AvsDeployment]:
+    """Connect to every chain in the file, and find the AVS's contracts. Raises ChainError or ConfigError."""
+    machine, chains = load_contract(MACHINE), {}
+    async with AsyncExitStack() as stack:
+        for entry in config.all_chains:
+            rpc, chain_id = await open_endpoints(entry, stack, monotonic=True), ChainId(entry.chain_id)
+            await ContractCalls(rpc, chain_id, ZERO_ADDRESS, machine).check_chain_id()
+            chains[entry.chain_id] = EvmChain(rpc, chain_id, ZERO_ADDRESS, machine)
+        yield await find_deployment(config, record, chains)
+
+
+async def find_deployment(
+    config: AvsConfig, record: Record, chains: Mapping[int, EvmChain], salt: bytes = SALT
+) -> AvsDeployment:
+    """Find the AVS's contracts on open connections. Another `salt` gives a separate copy of every contract.
+
+    Raises ChainError, or ConfigError if the file contradicts the record or the state machine.
+    """
+    sites = {entry.chain_id: _site(config, entry, record, chains, salt) for entry in config.all_chains}
+    for site in sites.values():
+        # The delay starts at zero, so that the owner's first batch can configure the AVS and then set the delay.
+        owners = [str(site.owner)]
+        named = keccak(salt + config.name.encode())
+        site.place("timelock", TIMELOCK, 0, owners, owners, str(ZERO_ADDRESS), salt=named)
+    source, stake = sites[config.chain.chain_id], sites[config.core_chain.chain_id]
+    deployment = AvsDeployment(config, await _find_avs(config, record, source) or stake.timelock, sites)
+    await _place_on_source(deployment)
+    if config.operator_sets:
+        await _place_registrar(deployment)
+    if config.slashing:
+        await place_slashing(deployment, config.slashing)
+    for destination in config.chains:
+        _place_on_destination(deployment, destination)
+    return deployment
+
+
+def _site(
+    config: AvsConfig, entry: AvsChain, record: Record, chains: Mapping[int, EvmChain], salt: bytes
+) -> Site:
+    recorded = record.of_chain(entry.chain_id)
+    known = recorded.contracts.model_dump(exclude_none=True) | entry.contracts.model_dump(exclude_none=True)
+    owner, guardian = (
+        Address.parse(entry.owner or config.owner),
+        Address.parse(entry.guardian or config.guardian),
+    )
+    addresses = {role: Address.parse(address) for role, address in known.items()}
+    return Site(entry, chains[entry.chain_id], recorded, owner, guardian, salt, addresses)
+
+
+async def _find_avs(config: AvsConfig, record: Record, source: Site) -> Address | None:
+    machine = source.addresses.get("state_machine")
+    served = machine and await source.read(MACHINE, machine, "avs")
+    claims = {
+        "`address`": config.address,
+        "the record": record.avs,
+        "the state machine": served and str(served),
+    }
+    found = {where: address for where, address in claims.items() if address}
+    if len(set(found.values())) > 1:
+        listing = ", ".join(f"{address} in {where}" for where, address in found.items())
+        raise ConfigError(Reason.INVALID_CONFIG, f"The AVS has different addresses: {listing}.")
+    return next(map(Address.parse, found.values()), None)
+
+
+async def _place_on_source(deployment: AvsDeployment) -> None:
+    config, site = deployment.config, deployment.source
+    if "state_machine" not in site.addresses:
+        registry = site.place("registry", "WorkflowRegistry")
+        conditions = site.place("trigger_conditions", "TriggerConditions")
+        implementation = site.place("implementation", MACHINE, registry, conditions)
+        verifier = str(site.eigenlayer("bn254_verifier"))
+        # The aggregators are set later, so that editing them does not change the address.
+        initialize = load_contract(MACHINE).encode_call(
+            "initialize", str(site.timelock), verifier, str(deployment.avs), [str(site.timelock)]
+        )
+        site.place("state_machine", "ERC1967Proxy", implementation, initialize)
+    machine = site.addresses["state_machine"]
+    guard = site.place("guard", "Guard", str(site.timelock), str(site.guardian))
+    deliveries = site.place("deliveries", "GuardedDeliveries", str(machine), guard)
+    site.place("schedules", "Schedules", str(machine))
+    site.place("releases", "Releases")
+    site.place("gas_deposits", "GasDeposits", salt=SALT)
+    if config.chains:
+        site.place("reports", "Reports", str(machine), deliveries)
+    if config.fees:
+        await _place_fee_vault(site, machine)
+
+
+async def _place_fee_vault(site: Site, machine: Address) -> None:
+    vault = await site.read(MACHINE, machine, "feeVault", default=ZERO_ADDRESS)
+    if vault != ZERO_ADDRESS:
+        site.addresses.setdefault("fee_vault", vault)
+    if "fee_vault" not in site.addresses:
+        keys = str(site.eigenlayer("key_registrar"))
+        meter = site.place("stream_meter", "StreamMeter", str(machine), keys)
+        site.place("fee_vault", "StreamFeeVault", str(machine), keys, meter)
+    elif adopted := await site.chain.view_or_none(
+        load_contract("StreamFeeVault"), site.addresses["fee_vault"], "meter"
+    ):
+        site.addresses["stream_meter"] = adopted
+
+
+async def _place_registrar(deployment: AvsDeployment) -> None:
+    site, avs = deployment.stake, deployment.avs
+    manager = site.eigenlayer("allocation_manager")
+    current = await site.read(MANAGER, manager, "getAVSRegistrar", avs, default=avs)
+    # EigenLayer returns the AVS itself if no registrar is set.
+    if current == avs:
+        site.place("registrar", REGISTRAR, str(manager), str(avs))
+    elif await site.chain.view_or_none(load_contract(REGISTRAR), current, "isOpen") is not None:
+        site.addresses.setdefault("registrar", current)
+
+
+def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) -> None:
+    site, operator_set = deployment.sites[entry.chain_id], deployment.config.operator_set(entry.operator_set)
+    guard = site.place("guard", "Guard", str(site.timelock), str(site.guardian))
+    site.place(
+        "deliveries",
+        "GuardedRemoteDeliveries",
+        deployment.source.chain_id,
+        str(deployment.source.addresses["reports"]),
+        str(site.eigenlayer(f"{operator_set.curve}_verifier")),
+        operator_set.curve == "ecdsa",
+        (str(deployment.avs), operator_set.id),
+        entry.threshold,
+        (operator_set.min_stake, entry.max_table_age_s),
+        guard,
+    )
+    site.place("gas_deposits", "GasDeposits", salt=SALT)
