@@ -17,6 +17,7 @@ from hourglass.certificate.slots import Slot, report_slot
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
+from hourglass.chain.port import PhaseView
 from hourglass.chain.submitted_certificate import decode_verified_certificate
 from hourglass.common.keccak import keccak
 from hourglass.settings.usage_errors import invalid_config_error
@@ -179,45 +180,55 @@ class CertificateSearch:
         destination, *_, certified = report
         execution, *_, index, _, _, result = certified
         key = await self.accepted_set(destination)
-        # Operators copy a report from the source chain. They sign it even if the phase's own signers were Byzantine.
-        excuse = (
-            "the report repeats the source chain's result" if await self._is_on_chain(certified) else None
-        )
-        claim = Claim("report", execution, index, result, key, MessageHash(b""), excuse)
+        claim = Claim("report", execution, index, result, key, MessageHash(b""), None)
         timestamp = PhaseCertificate(index, Round(0), b"", certificate).claimed_result.reference_timestamp
-        for signed in self._report_hashes(digests.report_id(key, report), encoded, timestamp):
-            yield replace(claim, message_hash=signed)
+        view = await self._find_reported_phase(certified)
+        for signed, definition_hash in self._report_hashes(
+            digests.report_id(key, report), encoded, timestamp
+        ):
+            # Operators copy a report from the source chain, even if the phase's own signers were Byzantine.
+            is_copy = view is not None and definition_hash in (None, view.definition_hash)
+            excuse = "the report repeats the source chain's result" if is_copy else None
+            yield replace(claim, message_hash=signed, excuse=excuse)
 
     def _report_hashes(
         self, base_id: bytes, encoded: bytes, timestamp: ReferenceTimestamp
-    ) -> Iterator[MessageHash]:
-        """Yield the hash of each form of a report: plain, with an expiry, and with a definition hash before that."""
+    ) -> Iterator[tuple[MessageHash, bytes | None]]:
+        """Yield the hash of each form of a report, and the definition hash that it signs.
+
+        The forms are plain, with an expiry, and with a definition hash before that.
+        """
         assert self.reports is not None
         expiring_id = digests.expiring_report_id(base_id, int.from_bytes(encoded[-WORD_BYTES:], "big"))
         definition_hash = encoded[-2 * WORD_BYTES : -WORD_BYTES]
-        for identifier in (
-            base_id,
-            expiring_id,
-            digests.report_id_with_definition(expiring_id, definition_hash),
+        for identifier, signed_definition in (
+            (base_id, None),
+            (expiring_id, None),
+            (digests.report_id_with_definition(expiring_id, definition_hash), definition_hash),
         ):
             slot = report_slot(self.chain.chain_id, self.reports, identifier, timestamp)
-            yield digests.report_message_hash(slot.in_round(Round(0)), encoded)
+            yield digests.report_message_hash(slot.in_round(Round(0)), encoded), signed_definition
 
-    async def _is_on_chain(self, certified: tuple[Any, ...]) -> bool:
-        """Compare the permanent facts only. An author could change the consumer to make a true report look false."""
-        execution, number, workflow, creator, name, version, initiator, _, index, _, payload, result = (
-            certified
-        )
-        origin, view = (
-            (self.chain.chain_id, self.chain.state_machine),
-            await self.chain.phase(execution, index),
-        )
-        return (
+    async def _find_reported_phase(self, certified: tuple[Any, ...]) -> PhaseView | None:
+        """Return the completed phase, or None unless the source chain has every fact that is certified about it.
+
+        Only permanent facts count. An author could change the consumer to make a true report look false.
+        """
+        execution, number, workflow, creator, name, version, initiator, started_at, *of_phase = certified
+        index, phase_started_at, payload, result = of_phase
+        origin = self.chain.chain_id, self.chain.state_machine
+        view, whole = await self.chain.phase(execution, index), await self.chain.execution(execution)
+        is_true = (
             view is not None
-            and (view.status, view.result) == (PhaseStatus.COMPLETED, result)
+            and whole is not None
+            # The state machine keeps only the hash of a long result.
+            and (view.status, view.result_hash) == (PhaseStatus.COMPLETED, keccak(result))
+            # Consumers judge a result's age and order by these times.
+            and (whole.started_at, view.started_at) == (started_at, phase_started_at)
             and workflow == digests.workflow_id(*origin, creator, name, version)
             and execution == digests.execution_id(*origin, workflow, number, initiator, payload)
         )
+        return view if is_true else None
 
 
 def _find_submissions(data: bytes) -> Iterator[tuple[str, tuple[Any, ...]]]:

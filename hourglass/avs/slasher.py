@@ -13,7 +13,7 @@ from hourglass.avs.history import History
 from hourglass.chain.builds import builds_of
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import declare_functions, load_contract
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.chain.port import ChainLog
 from hourglass.chain.roles import ROLES
@@ -23,6 +23,8 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, OperatorSetId
 SLASHER, JUDGE = "AllocationManagerSlasher", "EquivocationJudge"
 ADMIN_ROLE, ACCUSER_ROLE, VETOER_ROLE = ROLES["admin"], keccak(b"JUDGE_ROLE"), keccak(b"GUARDIAN_ROLE")
 WAD = 10**18
+SENTENCE_OF = declare_functions("sentenceOf(bytes32)(((address,uint32),address,uint64,uint64,uint8,bytes))")
+"""Reads the description as bytes. An accuser could otherwise make the list unreadable with invalid UTF-8."""
 SALTS = tuple(keccak(SALT + bytes([generation])) for generation in range(256))
 """The salts of an AVS's successive slashers, and of a slasher's judges."""
 
@@ -71,6 +73,7 @@ class Stage(IntEnum):
 class Slash:
     """A slash that a judge or an arbiter has proposed."""
 
+    slasher: Address
     id: bytes
     operator: Address
     stage: Stage
@@ -149,16 +152,26 @@ class Slasher:
         slashes = []
         for log in await self._logs(SLASHER, self.address, "SlashProposed", first):
             identifier = log.topics[1]
-            its_set, operator, ready_at, misbehaved_at, stage, text = await self._view(
-                "sentenceOf", identifier
+            (sentence,) = await self.scope.history.chain.view(
+                SENTENCE_OF, self.address, "sentenceOf", identifier
             )
+            its_set, operator, ready_at, misbehaved_at, stage, text = sentence
             if tuple(its_set) != tuple(key):
                 continue
             if stage == Stage.PENDING:
                 ready_at = max(ready_at, await self._view("coolsUntil", key.key, operator))
             expires_at = misbehaved_at + terms.evidence_lifetime_s
             slashes.append(
-                Slash(identifier, operator, Stage(stage), ready_at, expires_at, text, identifier in proven)
+                Slash(
+                    self.address,
+                    identifier,
+                    operator,
+                    Stage(stage),
+                    ready_at,
+                    expires_at,
+                    text.decode(errors="replace"),
+                    identifier in proven,
+                )
             )
         return slashes
 

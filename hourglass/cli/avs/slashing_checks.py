@@ -1,14 +1,19 @@
 """The checks of `hourglass avs check` that grade who can slash, and find what a false result would cost."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from itertools import combinations
 
 from hourglass.avs.config import EXECUTION_S, SLASHABLE_S
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.exposure import Exposure, read_exposures
+from hourglass.avs.offences import find_excuse
+from hourglass.chain.codec import load_contract
 from hourglass.chain.safe import SAFE
 from hourglass.cli.doctor.results import CheckResult, fails, passes, warns
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
+from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex
+from hourglass.workflow.phase_tolerance import tolerance_of
+from hourglass.workflow.tolerance import Match
 
 SLASHING_ADVICE = "Add `slashing` to the AVS file, and run `hourglass avs apply`."
 
@@ -58,3 +63,56 @@ def find_obstacle(exposure: Exposure, strategies: Sequence[Address], table_age_s
     if not table_age_s or table_age_s + terms.veto_window_s + EXECUTION_S > limit_s:
         return "stake can leave before the table has expired and the veto window has ended"
     return None
+
+
+async def find_free_forgery(
+    deployment: AvsDeployment, key: OperatorSetId, workflows: Sequence[RegisteredWorkflow], threshold: int = 1
+) -> str | None:
+    """Describe the first phase whose false value is no offence, or needs less than `threshold` basis points."""
+    for workflow, index, phase in _list_phases(key, workflows):
+        if phase.consensus_threshold < threshold:
+            excuse = f"has a threshold of {phase.consensus_threshold / 100:g}%"
+        elif found := find_excuse(phase, is_tick=phase.is_stream):
+            excuse = found
+        elif phase.is_stream and await _is_result_used(deployment, workflow, index):
+            excuse = "passes on a stream's final result, which a quorum can forge without signing a tick"
+        else:
+            continue
+        return f"a phase of version {workflow.version} of workflow {workflow.definition.name} {excuse}"
+    return None
+
+
+def describe_tolerances(key: OperatorSetId, workflows: Sequence[RegisteredWorkflow]) -> str:
+    """Return a sentence, after a space, about the errors that are no offence, or "" if every value must be exact."""
+    allowed = dict.fromkeys(
+        f"{tolerance.describe()} in workflow {workflow.definition.name}"
+        for workflow, _, phase in _list_phases(key, workflows)
+        if (tolerance := tolerance_of(phase)) and not isinstance(tolerance.rule, Match)
+    )
+    return f" An error within a tolerance costs nothing: {', '.join(allowed)}." if allowed else ""
+
+
+def _list_phases(
+    key: OperatorSetId, workflows: Sequence[RegisteredWorkflow]
+) -> Iterator[tuple[RegisteredWorkflow, PhaseIndex, PhaseDefinition]]:
+    for workflow in workflows:
+        for number, phase in enumerate(workflow.definition.phases):
+            if workflow.operator_set(PhaseIndex(number)) == key:
+                yield workflow, PhaseIndex(number), phase
+
+
+async def _is_result_used(deployment: AvsDeployment, workflow: RegisteredWorkflow, index: PhaseIndex) -> bool:
+    """Return True if a later phase or a consumer receives the phase's result."""
+    if any(index in phase.dependencies for phase in workflow.definition.phases):
+        return True
+    site, place = deployment.source, (workflow.workflow_id, index)
+    asked: list[tuple[str, str, tuple[object, ...]]] = [("Deliveries", "deliveries", place)]
+    asked += [("Reports", "reports", (*place, chain.chain_id)) for chain in deployment.config.chains]
+    for contract, role, arguments in asked:
+        if address := site.addresses.get(role):
+            consumer = await site.chain.view_or_none(
+                load_contract(contract), address, "consumerOf", *arguments
+            )
+            if consumer and any(consumer[0]):
+                return True
+    return False

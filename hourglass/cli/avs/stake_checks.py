@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
 from hourglass.avs.exposure import read_exposures
-from hourglass.avs.offences import find_excuse
 from hourglass.avs.slasher import WAD
 from hourglass.avs.values import format_shares
 from hourglass.certificate.operator_set_checks import table_lifetime
@@ -14,17 +13,22 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.roles import logs_since_start
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.avs.slashing_checks import find_obstacle
-from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
+from hourglass.cli.avs.slashing_checks import describe_tolerances, find_free_forgery, find_obstacle
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import OperatorSetId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, WorkflowId
 
 BASIS_POINTS = 10_000
 DEFAULT_THRESHOLD = 6_667
 """The threshold that is assumed for a set that no workflow or destination chain uses yet."""
 MORE_STAKE_ADVICE = "Admit more operators, or ask operators to allocate more stake."
-ARBITER_ADVICE = "Apply `slashing` with an `arbiter`, and give each phase that observes a tolerance."
+ARBITER_ADVICE = (
+    "Apply `slashing` with an `arbiter`, and give each phase a threshold and, if it observes, a tolerance."
+)
+VERSION_ADVICE = (
+    "Make sure that every consumer rejects that version, with a trust policy or a lowest version."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,8 +38,6 @@ class Use:
     name: str
     threshold: int
     min_stake: int
-    excuse: str | None = None
-    """The reason why the signers of a false value cannot be slashed."""
 
 
 @dataclass(slots=True)
@@ -66,12 +68,7 @@ class StakeChecks:
         """Return the on-chain requirements of the destination chains and the workflows' latest versions."""
         if self._uses is None:
             uses = [
-                Use(
-                    f"workflow {workflow.definition.name}",
-                    phase.consensus_threshold,
-                    phase.required_stake,
-                    find_excuse(phase, is_tick=phase.is_stream),
-                )
+                Use(f"workflow {workflow.definition.name}", phase.consensus_threshold, phase.required_stake)
                 for workflow in await read_latest_workflows(self.source)
                 for index, phase in enumerate(workflow.definition.phases)
                 if phase.consensus_threshold and workflow.operator_set(PhaseIndex(index)) == self.key
@@ -148,13 +145,15 @@ class StakeChecks:
             MANAGER, manager, "getMinimumSlashableStake", self.key, members, strategies, block
         )
         exposure, *_ = await read_exposures(self.deployment.slashing_scope, self.key)
-        excuses = (f"a phase of {use.name} {use.excuse}" for use in await self.uses() if use.excuse)
-        obstacle = find_obstacle(exposure, strategies, await self._staleness_s()) or next(excuses, None)
+        latest = await read_latest_workflows(self.source)
+        obstacle = find_obstacle(exposure, strategies, await self._staleness_s()) or await find_free_forgery(
+            self.deployment, self.key, latest
+        )
         terms = exposure.terms
         wads = dict(zip(terms.strategies, terms.wads, strict=True)) if terms and not obstacle else {}
         penalty = sum(
             shares * wads.get(strategy, 0) // WAD
-            for row in rows
+            for row in await self._limit_to_table(members, rows)
             for strategy, shares in zip(strategies, row, strict=True)
         )
         threshold = (await self.thresholds())[0]
@@ -163,9 +162,34 @@ class StakeChecks:
             result = replace(
                 result, seen=f"{result.seen} The cost is zero because {obstacle}.", advice=ARBITER_ADVICE
             )
+        else:
+            result = replace(result, seen=result.seen + describe_tolerances(self.key, latest))
+            # A version cannot be withdrawn, and only a consumer knows whether it still accepts one.
+            earlier = [workflow for workflow in await read_workflows(self.source) if workflow not in latest]
+            if forgery := await find_free_forgery(self.deployment, self.key, earlier, threshold):
+                result = replace(
+                    result, seen=f"{result.seen} An earlier version costs less, because {forgery}."
+                )
+                if result.verdict is CheckStatus.PASSES:
+                    result = warns(result.seen, advice=VERSION_ADVICE)
         if len(strategies) > 1:
             result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
         yield result
+
+    async def _limit_to_table(
+        self, members: Sequence[Address], rows: Sequence[Sequence[int]]
+    ) -> Sequence[Sequence[int]]:
+        """Leave out the stake that came after the latest table, because a quorum does not need it."""
+        if (table := (await operator_set_state(self.source, self.key)).table) is None:
+            return rows
+        weights, limited = {operator.address: operator.weights[0] for operator in table.operators}, []
+        for member, row in zip(members, rows, strict=True):
+            total = counted = sum(row)
+            # A custom calculator's weights need not be shares.
+            if member not in weights or self.entry.table_calculator is None:
+                counted = min(total, weights.get(member, 0))
+            limited.append([shares * counted // max(total, 1) for shares in row])
+        return limited
 
     async def _staleness_s(self) -> int:
         site = self.deployment.stake
@@ -219,9 +243,18 @@ async def _read_deliveries(site: Site, function: str) -> int:
 
 async def read_latest_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:
     """Return the latest version of every registered workflow."""
+    latest = dict(await _read_registrations(chain))
+    return list(filter(None, [await chain.workflow(workflow_id) for workflow_id in latest.values()]))
+
+
+async def read_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:
+    """Return every version of every registered workflow, oldest first."""
+    return list(filter(None, [await chain.workflow(each) for _, each in await _read_registrations(chain)]))
+
+
+async def _read_registrations(chain: EvmChain) -> list[tuple[tuple[Address, str], WorkflowId]]:
     logs = await logs_since_start(
         chain, chain.state_machine, (chain.machine.event_topic("WorkflowRegistered"),)
     )
     events = filter(None, (chain.machine.event(list(log.topics), log.data) for log in logs))
-    latest = {(fields["creator"], fields["name"]): WorkflowId(fields["workflowId"]) for _, fields in events}
-    return list(filter(None, [await chain.workflow(workflow_id) for workflow_id in latest.values()]))
+    return [((fields["creator"], fields["name"]), WorkflowId(fields["workflowId"])) for _, fields in events]

@@ -24,7 +24,7 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import DecodeError, RefusedError, RevertedError
+from hourglass.errors import ConfigError, DecodeError, RefusedError, RevertedError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
@@ -39,17 +39,22 @@ CORE = "LocalAllocationManager"
 
 @dataclass(frozen=True, slots=True)
 class SlashedSet:
-    """An operator set on the stake chain, with its current slasher."""
+    """An operator set on the stake chain, with its current slasher and any pending one."""
 
     context: AccountContext
     settings: ChainConfig
     chain: EvmChain
     key: OperatorSetId
-    exposure: Exposure
+    exposures: list[Exposure]
+
+    @property
+    def exposure(self) -> Exposure:
+        """The exposure to the current slasher."""
+        return self.exposures[0]
 
     @classmethod
     async def open(cls, context: AccountContext, key: OperatorSetId) -> "SlashedSet":
-        """Connect to the stake chain. Raises ChainError, or ConfigError if the set's slasher has no terms for it."""
+        """Connect to the stake chain. Raises ChainError, or ConfigError if no slasher has terms for the set."""
         source, config = await context.chain(), context.network.chain
         if (tables := source.eigenlayer) is None or config.eigenlayer is None:
             raise invalid_config_error(
@@ -64,13 +69,10 @@ class SlashedSet:
             )
         registrar = tables.contracts.key_registrar
         (manager,) = await chain.view(load_contract("LocalKeyRegistrar"), registrar, "allocationManager")
-        exposure, *_ = await read_exposures(await SlashingScope.find(source, chain, manager, registrar), key)
-        if exposure.terms is None:
-            raise invalid_config_error(
-                f"The slasher of operator set {key}, {exposure.slasher.address}, has no slashing terms. Add "
-                "`slashing` to the AVS file, apply it, and wait until the new slasher takes effect."
-            )
-        return cls(context, settings, chain, key, exposure)
+        exposures = await read_exposures(await SlashingScope.find(source, chain, manager, registrar), key)
+        if not any(exposure.terms for exposure in exposures):
+            raise _no_terms_error(key, exposures[0])
+        return cls(context, settings, chain, key, exposures)
 
     def payer(self, role: str = "", holders: tuple[Address, ...] | None = None) -> Payer:
         """Return the command's account on the stake chain. Raises ConfigError unless it is among `holders`."""
@@ -84,8 +86,19 @@ class SlashedSet:
         return create_payer(account, self.chain, NetworkConfig(chain=self.settings), self.context.progress)
 
     async def read(self) -> tuple[list[Slash], int]:
-        """Return the set's slashes, and the chain's time."""
-        return await self.exposure.slasher.slashes(self.key), (await self.chain.head()).timestamp
+        """Return the set's slashes, and the chain's time.
+
+        A pending slasher's slashes are included, because their veto windows run before that slasher takes effect.
+        """
+        found = [slash for each in self.exposures for slash in await each.slasher.slashes(self.key)]
+        return found, (await self.chain.head()).timestamp
+
+
+def _no_terms_error(key: OperatorSetId, exposure: Exposure) -> ConfigError:
+    return invalid_config_error(
+        f"The slasher of operator set {key}, {exposure.slasher.address}, has no slashing terms. Add "
+        "`slashing` to the AVS file, apply it, and wait until the new slasher takes effect."
+    )
 
 
 async def signers(
@@ -131,11 +144,9 @@ async def signers(
         place = f" in transaction {submission} on chain {on_chain or context.network.chain.chain_id}"
         await _accuse(slashed, signed, citation + place * _is_hash(submission), yes)
     slashes, now = await slashed.read()
-    founded = {(signed.ruling_id(operator), operator) for operator in signed.signers if not claim.excuse}
-    rulings = {slash.operator: slash for slash in slashes if (slash.id, slash.operator) in founded}
-    others = [
-        s for s in slashes if s.is_pending(now) and not s.is_proven and (s.id, s.operator) not in founded
-    ]
+    founded = [slash for slash in slashes if _supports(signed, slash, slashed.exposure)]
+    rulings = {slash.operator: slash for slash in founded}
+    others = [s for s in slashes if s.is_pending(now) and not s.is_proven and s not in founded]
     fields = {
         "kind": claim.kind,
         "execution": "0x" + claim.execution_id.hex(),
@@ -197,7 +208,7 @@ async def slashes(
     found, now = await slashed.read()
     fields = {
         "slasher": str(slashed.exposure.slasher.address),
-        "allocated stake": slashed.exposure.describe(),
+        "allocated stake": " ".join(exposure.describe() for exposure in slashed.exposures),
     }
     rows = [_slash_fields(slash, now) for slash in found]
     if output is Format.json:
@@ -208,6 +219,17 @@ async def slashes(
         print_rows(output, "Rejected" * bool(rejections), rejections)
     if rejections:
         raise typer.Exit(Exit.FAILED)
+
+
+def _supports(signed: SignedValue, slash: Slash, current: Exposure) -> bool:
+    """Return True if `--accuse` would make this ruling. Another slasher or date could take stake twice, or too late."""
+    return (
+        not signed.claim.excuse
+        and current.terms is not None
+        and slash.operator in signed.signers
+        and (slash.slasher, slash.id) == (current.slasher.address, signed.ruling_id(slash.operator))
+        and slash.expires_at == signed.table.reference_timestamp + current.terms.evidence_lifetime_s
+    )
 
 
 async def _find_signed_value(
@@ -272,14 +294,15 @@ async def _accuse(slashed: SlashedSet, signed: SignedValue, description: str, ye
     exposure, timestamp = slashed.exposure, signed.table.reference_timestamp
     if excuse := signed.claim.excuse:
         raise RefusedError(Reason.EVIDENCE_VOID, f"Signing this value is no offence, because {excuse}.")
+    if exposure.terms is None:
+        raise _no_terms_error(slashed.key, exposure)
     payer = slashed.payer("arbiter", exposure.powers.arbiters if exposure.powers else None)
     known, now = await slashed.read()
-    assert exposure.terms is not None
     # The offence is dated by its table, because a signer's stake may have begun to leave at that time.
     if now + exposure.terms.veto_window_s > (expiry := timestamp + exposure.terms.evidence_lifetime_s):
         detail = f"The evidence expires at {format_timestamp(expiry)}, before a veto window would end."
         raise RefusedError(Reason.EVIDENCE_VOID, detail)
-    taken = {slash.id for slash in known}
+    taken = {slash.id for slash in known if slash.slasher == exposure.slasher.address}
     if accused := [operator for operator in signed.signers if signed.ruling_id(operator) not in taken]:
         require_consent(f"Was the value false? This accuses {', '.join(map(str, accused))}.", yes)
     for operator in accused:
@@ -288,18 +311,28 @@ async def _accuse(slashed: SlashedSet, signed: SignedValue, description: str, ye
 
 
 async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
-    powers, (found, _) = slashed.exposure.powers, await slashed.read()
-    payer = slashed.payer("vetoer", powers.vetoers if powers else None)
-    by_id = {"0x" + slash.id.hex(): slash for slash in found}
-    if unknown := [text for text in identifiers if text.lower() not in by_id]:
+    found, _ = await slashed.read()
+    wanted = {text.lower() for text in identifiers}
+    if unknown := sorted(wanted - {"0x" + slash.id.hex() for slash in found}):
         raise invalid_config_error(
             f"Operator set {slashed.key} has no slash {unknown[0]}: omit --veto to list them."
         )
-    chosen = dict.fromkeys(by_id[text.lower()] for text in identifiers)
+    # The current and the pending slasher may have different vetoers, and an ID may be used in both.
+    account, exposures = (
+        slashed.context.account.address,
+        {each.slasher.address: each for each in slashed.exposures},
+    )
+    chosen, vetoers = [], set[Address]()
+    for slash in (slash for slash in found if "0x" + slash.id.hex() in wanted):
+        powers = exposures[slash.slasher].powers
+        vetoers.update(powers.vetoers if powers else [account])
+        if powers is None or account in powers.vetoers:
+            chosen.append(slash)
+    payer = slashed.payer("vetoer", tuple(sorted(vetoers)))
     if remaining := [slash for slash in chosen if slash.stage is not Stage.VETOED]:
         require_consent(f"Veto {len(remaining)} slashes? Their evidence cannot be used again.", yes)
     for slash in remaining:
-        await payer.send(slashed.exposure.slasher.call("veto", slash.id), "Vetoing")
+        await payer.send(exposures[slash.slasher].slasher.call("veto", slash.id), "Vetoing")
 
 
 async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
@@ -314,7 +347,7 @@ async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
 
     found, now = await slashed.read()
     for slash in found:
-        if slash.is_pending(now) and slash.executable_at <= now:
+        if slash.slasher == slasher.address and slash.is_pending(now) and slash.executable_at <= now:
             await send(slasher.call("execute", slash.id), f"Slashing {slash.operator}")
     abi = load_contract(CORE)
     (delegation,) = await slashed.chain.view(abi, slasher.scope.manager, "delegation")
@@ -337,6 +370,7 @@ def _slash_fields(slash: Slash, now: int) -> dict[str, Any]:
     return {
         "id": "0x" + slash.id.hex(),
         "operator": str(slash.operator),
+        "slasher": str(slash.slasher),
         "basis": "proof" if slash.is_proven else "ruling",
         "state": _state(slash, now),
         "veto until": format_timestamp(slash.executable_at),

@@ -125,15 +125,33 @@ class Drill:
             return certify_ecdsa(table, message_hash, signatures).encode()
         return certify(table, message_hash, signatures, default_backend()).encode()
 
-    async def submit_result(self, slot: Slot, view: Any, table: Any) -> str:
-        """Complete a phase with the value 1, and return the transaction's hash."""
-        result = encode(["int256"], [1])
+    async def submit_result(self, slot: Slot, view: Any, table: Any, result: bytes = (1).to_bytes(32)) -> str:
+        """Complete a phase, and return the transaction's hash."""
         certificate = self.certify(table, digests.message_hash(slot, self.key, view.inputs_hash, result))
         data = self.chain.machine.encode_call(
             "submitPhaseResult", slot.execution_id, 0, slot.round, result, certificate
         )
         receipt = await self.sender("aggregator").send(CallContract(self.chain.state_machine, data))
         return "0x" + receipt.tx_hash.hex()
+
+    async def is_report_an_offence(
+        self, slot: Slot, view: Any, table: Any, result: bytes, times: tuple[int, int], definition_hash: bytes
+    ) -> Any:
+        """Certify a report of the first execution, with the given start times of the execution and the phase."""
+        owner = self.launch.account("owner").address
+        facts = slot.execution_id, 1, view.workflow_id, owner, "price", 1, owner, times[0], 0, times[1], b""
+        report = 31_338, (RECIPIENT, 1, 0, 0), True, (*facts, result)
+        encoded = encode([REPORT_ABI], [report]) + definition_hash + (1_800).to_bytes(32)
+        identifier = digests.expiring_report_id(digests.report_id(self.key, report), 1_800)
+        identifier = digests.report_id_with_definition(identifier, definition_hash)
+        place = report_slot(
+            self.chain.chain_id, self.contracts["reports"], identifier, table.reference_timestamp
+        )
+        certificate = self.certify(table, digests.report_message_hash(place.in_round(0), encoded))
+        call = load_contract("RemoteDeliveries").encode_call("deliver", encoded, certificate)
+        found = await self.evidence("signers", self.write("report", call.hex().encode()))
+        assert found["kind"] == "report"
+        return found["slashable if false"]
 
     async def submit_double_signature(self, name: str) -> None:
         slot, view, table = await self.start(workflow("immediate"))
@@ -295,7 +313,7 @@ async def test_the_owner_alone_takes_nothing(launch: Launch) -> None:
 
 
 async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: Launch) -> None:
-    async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
+    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
         chain, owner = drill.chain, launch.account("owner").address
         slot, view, table = await drill.start(workflow("coordination", reduce=stake_weighted_median))
         median = await drill.submit_result(slot, view, table)
@@ -304,23 +322,11 @@ async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: La
         ((verdict, seen),) = await drill.check("value at risk")
         assert (verdict, "quorum 0 ether" in seen, "has no tolerance" in seen) == ("fails", True, True)
 
-        for result, is_offence in ((1, False), (2, True)):
-            facts = slot.execution_id, 1, view.workflow_id, owner, "price", 1, owner, 0, 0, 0, b""
-            report = 31_338, (RECIPIENT, 1, 0, 0), True, (*facts, encode(["int256"], [result]))
-            encoded = encode([REPORT_ABI], [report]) + view.definition_hash + (1_800).to_bytes(32)
-            identifier = digests.expiring_report_id(digests.report_id(drill.key, report), 1_800)
-            identifier = digests.report_id_with_definition(identifier, view.definition_hash)
-            place = report_slot(
-                chain.chain_id, drill.contracts["reports"], identifier, table.reference_timestamp
-            )
-            certificate = drill.certify(table, digests.report_message_hash(place.in_round(0), encoded))
-            call = load_contract("RemoteDeliveries").encode_call("deliver", encoded, certificate)
-            found = await drill.evidence("signers", drill.write("report", call.hex().encode()))
-            assert (found["kind"], found["slashable if false"]) == ("report", is_offence)
-
         await drill.start(workflow("continuous", interval="1s", keep="latest", tolerance="1%"))
         ((verdict, seen),) = await drill.check("value at risk")
-        assert (verdict, "quorum 66.67 ether" in seen) == ("passes", True)
+        assert (verdict, "quorum 66.67 ether" in seen) == ("warns", True)
+        assert "version 1 of workflow price" in seen
+        assert "1% in workflow price" in seen
         # A quorum can invent the execution too, because a feed cannot look it up.
         proof = StreamProof(2, 99, owner, 1, 7, 0, StreamValue(1, 7, encode(["int256"], [1])), b"")
         source = StreamSource(chain.chain_id, chain.state_machine, owner, "price", 0, b"", drill.key)
@@ -345,6 +351,72 @@ async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: La
         ):
             with pytest.raises(RefusedError, match="holds 0 valid certificates"):
                 await drill.evidence("signers", file_of(forged), *named)
+
+
+async def test_a_report_is_an_offence_only_if_it_misstates_the_source_chain(launch: Launch) -> None:
+    async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
+        slot, view, table = await drill.start(workflow("immediate"))
+        # The state machine stores only the hash of so long a result.
+        result, now, definition = b"\x01" * 4_097, view.started_at, view.definition_hash
+        await drill.submit_result(slot, view, table, result)
+        reports = {
+            "true": (result, (now, now), definition),
+            "result": (b"", (now, now), definition),
+            "execution's start": (result, (now + 1, now), definition),
+            "phase's start": (result, (now, now + 1), definition),
+            "definition": (result, (now, now), bytes(32)),
+        }
+        excused = [
+            name
+            for name, report in reports.items()
+            if not await drill.is_report_an_offence(slot, view, table, *report)
+        ]
+        assert excused == ["true"]
+
+
+async def test_an_arbiter_cannot_hide_a_ruling_from_the_vetoer(launch: Launch) -> None:
+    async with start_drill(launch, {"curve": "ecdsa", "recipient": str(RECIPIENT)}) as drill:
+        launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "100%"})
+        await launch.settle()
+        async with launch.open() as found:
+            pending = found.stake.addresses["slasher"]
+        now, victim = (await drill.chain.head()).timestamp, launch.address("operator-1")
+        ruling = load_contract(SLASHER).encode_call("slash", drill.key, victim, bytes(32), now, "text")
+        # The next slasher's veto window runs before it takes effect, and a description need not be UTF-8.
+        await drill.sender("arbiter").send(CallContract(pending, ruling))
+        listed = (await drill.evidence("slashes", str(drill.key)))["slashes"]
+        assert [slash["state"] for slash in listed] == ["pending"]
+        garbled = ruling.replace(b"text", b"\xff" * 4)
+        await drill.sender("arbiter").send(CallContract(drill.contracts["slasher"], garbled))
+        vetoed = await drill.evidence(
+            "slashes", str(drill.key), f"--veto={listed[0]['id']}", "-y", key="guardian"
+        )
+        assert [slash["state"] for slash in vetoed["slashes"]] == ["vetoed"] * 2
+
+
+async def test_the_cost_of_corruption_counts_only_stake_that_a_false_result_would_lose(
+    launch: Launch,
+) -> None:
+    async def act(ctx: Context) -> int:
+        return 1
+
+    async def cost() -> str:
+        ((_, seen),) = await drill.check("value at risk")
+        return seen.partition("quorum ")[2].partition(" ")[0]
+
+    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
+        # Stake that came after the table has no part in a quorum.
+        await join(launch, "operator-5", drill.key.avs, is_ecdsa=True)
+        await drill.start(workflow("immediate"))
+        costs = [await cost()]
+        without_quorum, alarm = Workflow("price"), Workflow("price")
+        without_quorum.continuous(**PHASE | {"threshold": "none"}, interval="1s", keep="latest")(observe)
+        stream = alarm.continuous(**PHASE, interval="1s", keep="latest", tolerance="1%")(observe)
+        alarm.immediate(**PHASE, after=[stream])(act)
+        for built in (without_quorum, alarm):
+            await drill.start(built)
+            costs.append(await cost())
+        assert costs == ["66.67", "0", "0"]
 
 
 @pytest.mark.slow  # each run of `join` decrypts keystores
