@@ -190,7 +190,7 @@ func (c *chain) steer(r *request) (any, error) {
 	case "evm_increaseTime":
 		c.ahead += int64(r.number(0))
 		return c.ahead, nil
-	case "anvil_mine":
+	case "anvil_mine", "evm_mine":
 		for range max(r.number(0), 1) {
 			c.mine()
 		}
