@@ -338,8 +338,8 @@ class Reason(Enum):
     STREAM_DISARMED = (
         "stream_disarmed", Fault.AUTHOR,
         "A stream is watching, but a consumer would reject the action on its alarm.",
-        "The execution started before the consumer's deployment or `ignoreEarlier()`, or before a guard's resume.",
-        "Run `hourglass workflow cancel EXECUTION`. The schedule then starts a new execution.",
+        "The execution predates the consumer, its `ignoreEarlier()` or a guard's resume, or its version is untrusted.",
+        "Run `hourglass workflow cancel EXECUTION`. If the next is disarmed too, run `hourglass policy show`.",
     )
     ALARM_NOT_CLEARED = (
         "alarm_not_cleared", Fault.AUTHOR,

@@ -109,7 +109,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A stream of workflow {{ $labels.workflow }} is watching, but its action would be rejected."
-          description: "`hourglass health URL` shows the execution. Its owner must restart it with `hourglass workflow cancel`."
+          description: "`hourglass health URL` shows the execution. Its owner must restart it, or publish a trusted version."
 
       - alert: HourglassAlarmNotCleared
         expr: >-

@@ -491,7 +491,7 @@ tests:
           - exp_labels: {severity: critical, instance: aggregator-1, workflow: "0x07", problem: stream_disarmed}
             exp_annotations:
               summary: "A stream of workflow 0x07 is watching, but its action would be rejected."
-              description: "`hourglass health URL` shows the execution. Its owner must restart it with `hourglass workflow cancel`."
+              description: "`hourglass health URL` shows the execution. Its owner must restart it, or publish a trusted version."
       - eval_time: 90s
         alertname: HourglassAlarmNotCleared
         exp_alerts:

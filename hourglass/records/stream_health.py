@@ -70,7 +70,7 @@ class StreamHealth(TypedDict):
     alarm: NotRequired[AlarmStatus]
     """Present if the latest value is an alarm."""
     disarmed_on: NotRequired[list[int]]
-    """The IDs of the chains that would reject the action on an alarm, because the execution started too early."""
+    """The IDs of the chains that would reject the action on an alarm."""
 
 
 class StreamFinding(NamedTuple):
@@ -104,7 +104,7 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
     if health["state"] in STOPPED_REASONS:
         findings.append(StreamFinding(STOPPED_REASONS[health["state"]], _describe_stall(health)))
     if chains := ", ".join(map(str, health.get("disarmed_on", ()))):
-        summary = f"An alarm would have no effect on chain {chains}, which accepts only newer executions."
+        summary = f"An alarm would have no effect on chain {chains}, which rejects this execution's results."
         findings.append(StreamFinding(Reason.STREAM_DISARMED, summary))
     if is_alarm_uncleared(health):
         summary = (
@@ -133,7 +133,7 @@ def is_alarm_uncleared(health: StreamHealth) -> bool:
 def describe_state(health: StreamHealth) -> str:
     """Return a phrase that completes the sentence "the stream is ..."."""
     if health["state"] == "running" and "disarmed_on" in health:
-        return "disarmed: cancel the execution, so that a new one starts"
+        return "disarmed: an alarm would have no effect"
     if health["state"] == "running" and "alarm" in health:
         if left_s := health["alarm"]["ends_in_s"]:
             return (

@@ -9,6 +9,8 @@ from simulation.keeper_network import ALARM_S, CONSUMER, POOL, Run, keeper, now,
 from simulation.unequal_network import SET, propose_first
 
 from hourglass import Found
+from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import load_contract
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.reasons import Reason
@@ -166,6 +168,31 @@ def test_a_stream_whose_action_would_be_rejected_is_disarmed_until_it_restarts(c
         assert not run.node.report.warnings()
 
     simulate(keeper(list, is_scheduled=True), 0, disarm_and_restart)
+
+
+def test_a_stream_is_disarmed_while_its_consumer_s_policy_does_not_trust_its_version() -> None:
+    async def retire_and_admit(run: Run) -> None:
+        ledger, trusted = run.network.ledger, set[bytes]()
+        ledger.contracts = build_mock_contracts(
+            {
+                CONSUMER: {"policy()(address)": str(POOL)},
+                POOL: {"isTrusted(bytes32)(bool)": trusted.__contains__},
+            }
+        )
+        await run.record_alerts(70)
+        assert not run.alerts, "the creator does not trust the execution's starter yet"
+
+        (schedule,) = ledger.latest_block.state.schedules
+        trust = load_contract("Deliveries").encode_call("setStarter", schedule, True)
+        ledger.send(CallContract(DELIVERIES, trust), run.network.admin)
+        await run.record_alerts(140)
+        assert run.alerts.keys() == {"HourglassStreamDisarmed"}
+
+        trusted.update(version.definition_hash for version in ledger.latest_block.state.workflows.values())
+        await asyncio.sleep(60)
+        assert not run.node.report.warnings()
+
+    simulate(keeper(list, is_scheduled=True), 0, retire_and_admit)
 
 
 def test_different_alarms_of_all_operators_stall_the_stream_and_never_count_as_no_alarm() -> None:

@@ -216,8 +216,8 @@ def _build_check_job(
         stopping=core.stopping,
         source_chain=core.chain,
         chain=chain,
-        deliveries=deliveries,
-        consumer_of=job.deliveries.get_consumer,
+        deliveries=job.deliveries,
+        deliveries_address=deliveries,
         drivers=core.phases.drivers,
     )
 

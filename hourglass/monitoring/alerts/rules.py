@@ -178,7 +178,7 @@ RULES = (
         STREAM_ALERT_S,
         AlertSeverity.CRITICAL,
         "A stream of workflow {{ $labels.workflow }} is watching, but its action would be rejected.",
-        "`hourglass health URL` shows the execution. Its owner must restart it with `hourglass workflow cancel`.",
+        "`hourglass health URL` shows the execution. Its owner must restart it, or publish a trusted version.",
     ),
     Rule(
         "HourglassAlarmNotCleared",

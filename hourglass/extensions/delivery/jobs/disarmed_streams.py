@@ -1,11 +1,12 @@
 """The aggregator job that finds streams with `until` whose action a chain would reject. Each chain has its own job.
 
 A consumer's `ignoreEarlier()` and a guard's resume reject every execution that started before them. The former emits no
-event, so the job polls. It checks only streams that a quorum serves, so strangers cannot cause requests or alerts.
+event, so the job polls. A trust policy rejects a version that is retired, revoked or not yet admitted. The job checks
+only streams that a quorum serves.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import Coroutine, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -16,23 +17,23 @@ from aggregator.session_driver import SessionDriver
 from aggregator.work.base import Work
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.codec import load_contract
-from hourglass.chain.port import Chain
+from hourglass.chain.port import Chain, ExecutionView
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, Deliveries, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
-from hourglass.workflow.definition import Consumer
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex
 
 CHECK_INTERVAL_S = 60.0
-"""Seconds between two checks. A check takes one request for each consumer, and up to two for the guard."""
+"""Seconds between two checks. A check takes one request for each consumer and policy, and up to two for the guard."""
 
 log = structlog.get_logger(__name__)
 
 
 class _Action(NamedTuple):
-    started_at: int
-    """The start of the execution, which may precede the start of its stream."""
+    execution: ExecutionView
+    definition_hash: bytes
     consumers: frozenset[Address]
+    policies: frozenset[Address]
 
 
 @dataclass(eq=False, kw_only=True)
@@ -41,9 +42,9 @@ class DisarmedStreamWork(Work[Any]):
 
     source_chain: Chain
     chain: Chain
-    deliveries: Address
+    deliveries: Deliveries
+    deliveries_address: Address
     """The deliveries contract on `chain`."""
-    consumer_of: Callable[[WorkflowId, PhaseIndex], Awaitable[Consumer | None]]
     drivers: Mapping[ObservationSlot, SessionDriver]
     _actions: dict[ObservationSlot, _Action] = field(default_factory=dict)
     _resumed_at: int | None = None
@@ -82,7 +83,8 @@ class DisarmedStreamWork(Work[Any]):
     async def _check(self, slot: ObservationSlot, driver: SessionDriver) -> None:
         """Update the stream's verdict. A failed read keeps the previous one."""
         try:
-            is_disarmed = await self._is_rejected(await self._action_of(slot))
+            action = await self._action_of(slot)
+            is_disarmed = action is not None and await self._is_rejected(action)
         except ChainError as error:
             fields = {"execution": slot.execution_id.hex(), "reason": error.reason.code}
             log.info("a stream's consumer could not be checked", kind=self.name, **fields)
@@ -90,38 +92,49 @@ class DisarmedStreamWork(Work[Any]):
         (driver.disarmed_on.add if is_disarmed else driver.disarmed_on.discard)(self.chain.chain_id)
 
     async def _is_rejected(self, action: _Action) -> bool:
-        if action.consumers and action.started_at <= await self._read_resumed_at():
+        execution = action.execution
+        if action.consumers and execution.started_at <= await self._read_resumed_at():
             return True
         for consumer in action.consumers:
-            if action.started_at < (await self._view("FixedCall", consumer, "notBefore") or 0):
+            if execution.started_at < (await self._view("FixedCall", consumer, "notBefore") or 0):
                 return True
+        for policy in action.policies:
+            if await self._view("TrustPolicy", policy, "isTrusted", action.definition_hash) is False:
+                # A stranger must not raise an alert by starting a retired version.
+                return await self.deliveries.is_sponsored_initiator(
+                    execution.workflow_id, execution.initiator
+                )
         return False
 
     async def _read_resumed_at(self) -> int:
         if self._resumed_at is None:
-            guard = await self._view("GuardedDeliveries", self.deliveries, "guard")
+            guard = await self._view("GuardedDeliveries", self.deliveries_address, "guard")
             has_guard = guard not in (None, ZERO_ADDRESS)
             self._resumed_at = int(await self._view("Guard", guard, "resumedAt") or 0) if has_guard else 0
         return self._resumed_at
 
-    async def _action_of(self, slot: ObservationSlot) -> _Action:
+    async def _action_of(self, slot: ObservationSlot) -> _Action | None:
         # An event replaces the dictionary, which discards a read that it overtakes.
         known = self._actions
         if slot not in known:
             execution = await self.source_chain.execution(slot.execution_id)
             workflow = None if execution is None else await self.source_chain.workflow(execution.workflow_id)
             if execution is None or workflow is None:
-                return _Action(0, frozenset())
+                return None
             later = map(PhaseIndex, range(slot.phase_index + 1, len(workflow.definition.phases)))
-            consumers = [await self.consumer_of(execution.workflow_id, index) for index in later]
-            known[slot] = _Action(execution.started_at, frozenset(one.account for one in consumers if one))
+            found = [await self.deliveries.get_consumer(execution.workflow_id, index) for index in later]
+            consumers = frozenset(one.account for one in found if one)
+            policies = frozenset(
+                filter(None, [await self._view("GuardedFixedCall", one, "policy") for one in consumers])
+            )
+            known[slot] = _Action(execution, workflow.definition_hash, consumers, policies)
         return known[slot]
 
-    async def _view(self, name: str, address: Address, function: str) -> Any:
+    async def _view(self, name: str, address: Address, function: str, *arguments: Any) -> Any:
         """Return the value of a view, or None if the contract lacks it. Raises ChainError."""
         contract = load_contract(name)
         with suppress(RevertedError, ValueError):
-            data = await self.chain.call_latest(address, contract.encode_call(function))
+            data = await self.chain.call_latest(address, contract.encode_call(function, *arguments))
             return contract.decode_result(function, data)[0]
         return None
 
