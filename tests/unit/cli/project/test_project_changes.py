@@ -8,11 +8,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from hourglass.chain.builds import Build
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.cli.local import project as local_project
 from hourglass.cli.local.project import LocalProject
 from hourglass.operations.project.changes import changed_contracts
 from hourglass.operations.project.contracts import create2_salt, creation_code
+from hourglass.operations.project.policies import policy_code
+from hourglass.operations.project.settings import load_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.workflow.identifiers import Address
 
@@ -41,6 +44,26 @@ def test_a_contract_is_named_once_its_arguments_have_changed(project: Path) -> N
     assert changed_contracts(project, LOCAL_CHAIN, NAMED).keys() == {"Feed"}
     assert changed_contracts(project, LOCAL_CHAIN, {"deliveries": DELIVERIES}) == {}, "nobody knows for whom"
     assert changed_contracts(project, 1, NAMED) == {}, "it is not there"
+
+
+def test_a_released_policy_has_changed_only_if_its_settings_have(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    settings = (
+        "policies: {Policy: {workflow: prices, operator_sets: [1], threshold: 67%, min_stake: 1, delay: 2d}}"
+    )
+    (tmp_path / "hourglass.yaml").write_text(settings)
+    references = {**NAMED, "guard": BY_HAND, "owner": BY_HAND, "avs": BY_HAND}
+    released = Build("TrustPolicy", "dbc3f360").contract
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            "hourglass.extensions.delivery.contracts.trust_policy.load_contract", lambda _: released
+        )
+        code = policy_code(load_project(tmp_path).policies["Policy"], references)
+    write_addresses(tmp_path, 1, {"Policy": compute_create2_address(code, create2_salt("Policy"))})
+    assert changed_contracts(tmp_path, 1, references) == {}
+    (tmp_path / "hourglass.yaml").write_text(settings.replace("2d", "3d"))
+    assert changed_contracts(tmp_path, 1, references).keys() == {"Policy"}
 
 
 def test_a_real_contract_is_not_compared_with_its_stand_in(project: Path) -> None:
