@@ -14,6 +14,7 @@ from hourglass.certificate import digests
 from hourglass.certificate.certification import AnyTable, signers_of
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import Slot, report_slot
+from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
@@ -27,12 +28,14 @@ from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
     Attempt,
+    BasisPoints,
     ExecutionId,
     MessageHash,
     OperatorSetId,
     PhaseIndex,
     ReferenceTimestamp,
     Round,
+    StakeWeight,
     Tick,
 )
 
@@ -57,6 +60,7 @@ class Claim:
     phase_index: PhaseIndex
     value: bytes
     operator_set: OperatorSetId
+    threshold: BasisPoints
     message_hash: MessageHash
     excuse: str | None
     """The reason why signing the value is no offence even if it is false."""
@@ -69,6 +73,19 @@ class SignedValue:
     claim: Claim
     table: AnyTable
     signers: tuple[Address, ...]
+
+    @property
+    def excuse(self) -> str | None:
+        """The reason why these signers committed no offence even if the value is false.
+
+        Anyone can wrap a few signatures from the bus in a certificate, and a data source may have misled those few.
+        """
+        table, threshold = self.table, self.claim.threshold
+        weights = [table.operator(signer).weights for signer in self.signers]
+        signed = [StakeWeight(sum(column)) for column in zip(*weights, strict=True)]
+        if quorum_reached(signed, table.total_weights, threshold):
+            return self.claim.excuse
+        return f"its signers have less than the threshold of {threshold / 100:g}% of the stake"
 
     def ruling_id(self, operator: Address) -> bytes:
         """Return the evidence ID of a ruling against a signer. Each signature has one ID, and so one penalty."""
@@ -84,8 +101,8 @@ class CertificateSearch:
     stream: RegisteredWorkflow | None
     """Any version of a tick's workflow. A proof names neither its workflow nor its payload."""
     payload: bytes
-    accepted_set: Callable[[int], Awaitable[OperatorSetId]]
-    """Returns the operator set whose reports a destination chain accepts."""
+    accepted_quorum: Callable[[int], Awaitable[tuple[OperatorSetId, BasisPoints]]]
+    """Returns the operator set and the threshold that a destination chain requires of reports."""
 
     async def find(self, data: bytes) -> list[SignedValue]:
         """Return every validly signed value in a stream proof, or in calldata that may wrap the submitting calls."""
@@ -117,6 +134,9 @@ class CertificateSearch:
                 proof = StreamProof.decode(encoded)
             except ValueError:
                 continue
+            # Tick 0 is a phase's result, which a handler can shape like a stream's value.
+            if not proof.tick:
+                continue
             async for claim in self._tick_claims(proof):
                 yield claim, proof.certificate
 
@@ -140,6 +160,7 @@ class CertificateSearch:
                 index,
                 result,
                 view.operator_set,
+                view.consensus_threshold,
                 signed,
                 excuse and f"the phase {excuse}",
             )
@@ -153,20 +174,26 @@ class CertificateSearch:
             self.stream.creator,
             self.stream.definition.name,
         )
-        workflow = await self.chain.workflow(digests.workflow_id(*origin, proof.version)) or self.stream
-        for number, phase in enumerate(workflow.definition.phases):
-            if phase.is_stream:
-                index, excuse = PhaseIndex(number), find_excuse(phase, is_tick=True)
-                source = StreamSource(*origin, index, self.payload, workflow.operator_set(index))
-                yield Claim(
-                    "tick",
-                    proof.compute_execution_id(source),
-                    index,
-                    proof.signed.value,
-                    source.operator_set,
-                    proof.message_hash(source),
-                    excuse and f"the phase {excuse}",
-                )
+        named = await self.chain.workflow(digests.workflow_id(*origin, proof.version))
+        # A feed also accepts a version that lacks the stream, or that runs it on another operator set.
+        streams = {
+            (PhaseIndex(number), workflow.operator_set(PhaseIndex(number))): phase
+            for workflow in (self.stream, named or self.stream)
+            for number, phase in enumerate(workflow.definition.phases)
+            if phase.is_stream
+        }
+        for (index, key), phase in streams.items():
+            source, excuse = StreamSource(*origin, index, self.payload, key), find_excuse(phase, is_tick=True)
+            yield Claim(
+                "tick",
+                proof.compute_execution_id(source),
+                index,
+                proof.signed.value,
+                key,
+                phase.consensus_threshold,
+                proof.message_hash(source),
+                excuse and f"the phase {excuse}",
+            )
 
     async def _report_claims(self, encoded: bytes, certificate: bytes) -> AsyncIterator[Claim]:
         try:
@@ -179,8 +206,8 @@ class CertificateSearch:
             )
         destination, *_, certified = report
         execution, *_, index, _, _, result = certified
-        key = await self.accepted_set(destination)
-        claim = Claim("report", execution, index, result, key, MessageHash(b""), None)
+        key, threshold = await self.accepted_quorum(destination)
+        claim = Claim("report", execution, index, result, key, threshold, MessageHash(b""), None)
         timestamp = PhaseCertificate(index, Round(0), b"", certificate).claimed_result.reference_timestamp
         view = await self._find_reported_phase(certified)
         for signed, definition_hash in self._report_hashes(

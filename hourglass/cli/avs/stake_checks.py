@@ -144,15 +144,20 @@ class StakeChecks:
         rows = await site.read(
             MANAGER, manager, "getMinimumSlashableStake", self.key, members, strategies, block
         )
-        exposure, *_ = await read_exposures(self.deployment.slashing_scope, self.key)
-        latest = await read_latest_workflows(self.source)
-        obstacle = find_obstacle(exposure, strategies, await self._staleness_s()) or await find_free_forgery(
+        # The weaker slasher counts, because a pending one can take effect before a ruling's veto window ends.
+        exposures = await read_exposures(self.deployment.slashing_scope, self.key)
+        latest, age_s = await read_latest_workflows(self.source), await self._staleness_s()
+        obstacles = [find_obstacle(exposure, strategies, age_s) for exposure in exposures]
+        obstacle = next(filter(None, obstacles), None) or await find_free_forgery(
             self.deployment, self.key, latest
         )
-        terms = exposure.terms
-        wads = dict(zip(terms.strategies, terms.wads, strict=True)) if terms and not obstacle else {}
+        rates = [
+            dict(zip(each.terms.strategies, each.terms.wads, strict=True))
+            for each in exposures
+            if each.terms and not obstacle
+        ]
         penalty = sum(
-            shares * wads.get(strategy, 0) // WAD
+            shares * min((wads.get(strategy, 0) for wads in rates), default=0) // WAD
             for row in await self._limit_to_table(members, rows)
             for strategy, shares in zip(strategies, row, strict=True)
         )

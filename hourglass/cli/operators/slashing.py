@@ -30,7 +30,14 @@ from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, OperatorSetId, TxHash
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    ZERO_ADDRESS,
+    Address,
+    BasisPoints,
+    OperatorSetId,
+    TxHash,
+)
 
 MAX_CALLDATA_DIGITS = 2**22
 CORE = "LocalAllocationManager"
@@ -155,8 +162,8 @@ async def signers(
         "message hash": "0x" + claim.message_hash.hex(),
         "operator set": str(claim.operator_set),
         "table": format_timestamp(table.reference_timestamp),
-        "slashable if false": not claim.excuse,
-        **({"reason": claim.excuse} if claim.excuse else {}),
+        "slashable if false": not signed.excuse,
+        **({"reason": signed.excuse} if signed.excuse else {}),
     }
     rows = [
         {
@@ -224,7 +231,7 @@ async def slashes(
 def _supports(signed: SignedValue, slash: Slash, current: Exposure) -> bool:
     """Return True if `--accuse` would make this ruling. Another slasher or date could take stake twice, or too late."""
     return (
-        not signed.claim.excuse
+        not signed.excuse
         and current.terms is not None
         and slash.operator in signed.signers
         and (slash.slasher, slash.id) == (current.slasher.address, signed.ruling_id(slash.operator))
@@ -242,17 +249,17 @@ async def _find_signed_value(
 ) -> SignedValue:
     source, reports = await context.chain(), context.network.chain.reports
 
-    async def accepted_set(chain_id: int) -> OperatorSetId:
+    async def accepted_quorum(chain_id: int) -> tuple[OperatorSetId, BasisPoints]:
         remote = (await context.connect_remote_deliveries(chain_id)).chain
-        avs, number = [
+        avs, number, threshold = [
             (await remote.view(load_contract("RemoteDeliveries"), remote.state_machine, getter))[0]
-            for getter in ("avs", "operatorSetId")
+            for getter in ("avs", "operatorSetId", "threshold")
         ]
-        return OperatorSetId(avs, number)
+        return OperatorSetId(avs, number), threshold
 
     stream = await context.workflow(workflow, creator) if workflow else None
     search = CertificateSearch(
-        source, Address.parse(reports) if reports else None, stream, parse_payload(payload), accepted_set
+        source, Address.parse(reports) if reports else None, stream, parse_payload(payload), accepted_quorum
     )
     found = await search.find(await _read_submission(context, submission, on_chain))
     if len(found) != 1:
@@ -292,7 +299,7 @@ def _decode_calldata(text: bytes) -> bytes:
 
 async def _accuse(slashed: SlashedSet, signed: SignedValue, description: str, yes: bool) -> None:
     exposure, timestamp = slashed.exposure, signed.table.reference_timestamp
-    if excuse := signed.claim.excuse:
+    if excuse := signed.excuse:
         raise RefusedError(Reason.EVIDENCE_VOID, f"Signing this value is no offence, because {excuse}.")
     if exposure.terms is None:
         raise _no_terms_error(slashed.key, exposure)

@@ -117,9 +117,9 @@ class Drill:
             return account.sign(digest)
         return sign(SecretKey(int.from_bytes(account.address)), digest, default_backend())
 
-    def certify(self, table: Any, message_hash: Any) -> bytes:
+    def certify(self, table: Any, message_hash: Any, names: Sequence[str] = QUORUM) -> bytes:
         signatures = {
-            self.launch.account(name).address: self.sign(table, name, message_hash) for name in QUORUM
+            self.launch.account(name).address: self.sign(table, name, message_hash) for name in names
         }
         if isinstance(table, EcdsaOperatorTable):
             return certify_ecdsa(table, message_hash, signatures).encode()
@@ -135,7 +135,14 @@ class Drill:
         return "0x" + receipt.tx_hash.hex()
 
     async def is_report_an_offence(
-        self, slot: Slot, view: Any, table: Any, result: bytes, times: tuple[int, int], definition_hash: bytes
+        self,
+        slot: Slot,
+        view: Any,
+        table: Any,
+        result: bytes,
+        times: tuple[int, int],
+        definition_hash: bytes,
+        names: Sequence[str] = QUORUM,
     ) -> Any:
         """Certify a report of the first execution, with the given start times of the execution and the phase."""
         owner = self.launch.account("owner").address
@@ -147,7 +154,7 @@ class Drill:
         place = report_slot(
             self.chain.chain_id, self.contracts["reports"], identifier, table.reference_timestamp
         )
-        certificate = self.certify(table, digests.report_message_hash(place.in_round(0), encoded))
+        certificate = self.certify(table, digests.report_message_hash(place.in_round(0), encoded), names)
         call = load_contract("RemoteDeliveries").encode_call("deliver", encoded, certificate)
         found = await self.evidence("signers", self.write("report", call.hex().encode()))
         assert found["kind"] == "report"
@@ -372,6 +379,41 @@ async def test_a_report_is_an_offence_only_if_it_misstates_the_source_chain(laun
             if not await drill.is_report_an_offence(slot, view, table, *report)
         ]
         assert excused == ["true"]
+        assert not await drill.is_report_an_offence(slot, view, table, *reports["result"], QUORUM[:2])
+
+
+async def test_only_a_quorum_can_be_accused_whichever_version_its_tick_names(launch: Launch) -> None:
+    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
+        chain, owner = drill.chain, launch.account("owner").address
+        # An author's server can give one operator another answer, and the bus shows that signature to everyone.
+        slot, view, table = await drill.start(workflow("immediate"))
+        lone = drill.certify(
+            table, digests.message_hash(slot, drill.key, view.inputs_hash, b"odd"), QUORUM[:1]
+        )
+        call = chain.machine.encode_call("submitPhaseResult", slot.execution_id, 0, 0, b"odd", lone)
+        with pytest.raises(RefusedError, match="less than the threshold"):
+            await drill.evidence(
+                "signers", drill.write("call", call.hex().encode()), "--accuse", "-y", key="arbiter"
+            )
+
+        await drill.start(workflow("continuous", interval="1s", keep="latest", tolerance="1%"))
+        source = StreamSource(chain.chain_id, chain.state_machine, owner, "price", 0, b"", drill.key)
+
+        async def is_offence(version: int, tick: int, names: Sequence[str]) -> Any:
+            proof = StreamProof(
+                version, 1, owner, 1, tick, 0, StreamValue(1, 7, encode(["int256"], [1])), b""
+            )
+            proof = replace(proof, certificate=drill.certify(table, proof.message_hash(source), names))
+            file = drill.write("tick", proof.encode().hex().encode())
+            found = await drill.evidence("signers", file, "--workflow", "price", "--creator", str(owner))
+            return found["slashable if false"]
+
+        assert not await is_offence(2, 7, QUORUM[:2])
+        # A feed cannot know that version 1 has no stream.
+        assert await is_offence(1, 7, QUORUM)
+        # Tick 0 is a phase's result, which a handler can shape like a stream's value.
+        with pytest.raises(RefusedError, match="holds 0 valid certificates"):
+            await is_offence(1, 0, QUORUM)
 
 
 async def test_an_arbiter_cannot_hide_a_ruling_from_the_vetoer(launch: Launch) -> None:
@@ -409,6 +451,10 @@ async def test_the_cost_of_corruption_counts_only_stake_that_a_false_result_woul
         await join(launch, "operator-5", drill.key.avs, is_ecdsa=True)
         await drill.start(workflow("immediate"))
         costs = [await cost()]
+        # A pending slasher may take effect before a ruling's veto window ends.
+        launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "25%"})
+        await launch.settle()
+        costs.append(await cost())
         without_quorum, alarm = Workflow("price"), Workflow("price")
         without_quorum.continuous(**PHASE | {"threshold": "none"}, interval="1s", keep="latest")(observe)
         stream = alarm.continuous(**PHASE, interval="1s", keep="latest", tolerance="1%")(observe)
@@ -416,7 +462,7 @@ async def test_the_cost_of_corruption_counts_only_stake_that_a_false_result_woul
         for built in (without_quorum, alarm):
             await drill.start(built)
             costs.append(await cost())
-        assert costs == ["66.67", "0", "0"]
+        assert costs == ["66.67", "33.335", "0", "0"]
 
 
 @pytest.mark.slow  # each run of `join` decrypts keystores
