@@ -162,18 +162,23 @@ class MemoryNetwork:
             build_create_call(SCHEDULES, ADMIN.address, name, schedule, limits, now, UNLIMITED_WEI)
         )
         previous_execution = None
+        after_skip = 0  # a skip sends no transaction, so the contract still reports the skipped occurrence
         while True:
             overview = (await schedules.list_timed_overviews())[-1]
-            if overview.next_at is None or overview.next_at > now + span.total_seconds():
+            if overview.next_at is None:
                 return
-            self._advance_clock_to(overview.next_at)
+            due_at = max(overview.next_at, after_skip)
+            if due_at > now + span.total_seconds():
+                return
+            self._advance_clock_to(due_at)
             if schedule.overlap is Overlap.WAIT and previous_execution is not None:
                 await self.ended(previous_execution)
-            ready = await schedules.prepare_start(
-                Occurrence(overview.schedule, overview.next_at), ADMIN.address
-            )
+            ready = await schedules.prepare_start(Occurrence(overview.schedule, due_at), ADMIN.address)
             if isinstance(ready, StartRejection):
-                raise RuntimeError(f"The schedule could not start an execution: {ready.detail}.")
+                if ready.skip is None:
+                    raise RuntimeError(f"The schedule could not start an execution: {ready.detail}.")
+                after_skip = ready.skip.next_at
+                continue
             for logged_event in (await sender.send(ready)).events:
                 if isinstance(logged_event.event, WorkflowExecutionStarted):
                     previous_execution = logged_event.event.execution_id
