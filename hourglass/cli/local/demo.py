@@ -120,13 +120,23 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
         with Live(console=out, auto_refresh=False, vertical_overflow="visible") as live:
             async with asyncio.TaskGroup() as group:
                 contracts = project.contracts(network)
+                printed = [0]
                 events_task = group.create_task(
                     print_events(
-                        config, [workflow.name], contracts, _print_indented, display.executions.append
+                        config,
+                        [workflow.name],
+                        contracts,
+                        _print_indented,
+                        display.executions.append,
+                        printed.append,
                     )
                 )
                 display_task = group.create_task(display.draw(live, network.operator_name))
                 await project.run_story_script(network)
+                # The story reads the contracts directly, so it can end before their events are printed.
+                last_block = (await chain.head()).number
+                while printed[-1] < last_block and not events_task.done():
+                    await asyncio.sleep(REFRESH_S)
                 await display.wait_until_ended()
                 events_task.cancel()
                 display_task.cancel()

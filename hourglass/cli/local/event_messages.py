@@ -96,8 +96,12 @@ async def print_events(
     contracts: Mapping[Address, str],
     print_message: Callable[[str], None],
     on_started: Callable[[ExecutionId], None] = lambda _: None,
+    on_printed: Callable[[int], None] = lambda _: None,
 ) -> None:
-    """Print the events of the named workflows until cancelled. Calls `on_started` for each new execution."""
+    """Print the events of the named workflows until cancelled.
+
+    Calls `on_started` for each new execution, and `on_printed` with the block up to which all events are printed.
+    """
     messages = EventMessages(workflows, contracts)
     async with EvmChain.connect(network.chain) as chain:
         deliveries = await open_deliveries(chain, network.chain)
@@ -108,6 +112,7 @@ async def print_events(
         async with aclosing(events):
             async for item in events:
                 if isinstance(item, HeadAdvanced):
+                    on_printed(item.block.number)
                     await _print_delivery_failures(messages, network, print_message)
                     continue
                 if isinstance(item, Reorged):
