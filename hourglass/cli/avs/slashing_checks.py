@@ -7,7 +7,6 @@ from hourglass.avs.config import EXECUTION_S, SLASHABLE_S
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.exposure import Exposure, read_exposures
 from hourglass.avs.offences import find_excuse
-from hourglass.chain.codec import load_contract
 from hourglass.chain.safe import SAFE
 from hourglass.cli.doctor.results import CheckResult, fails, passes, warns
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
@@ -65,8 +64,8 @@ def find_obstacle(exposure: Exposure, strategies: Sequence[Address], table_age_s
     return None
 
 
-async def find_free_forgery(
-    deployment: AvsDeployment, key: OperatorSetId, workflows: Sequence[RegisteredWorkflow], threshold: int = 1
+def find_free_forgery(
+    key: OperatorSetId, workflows: Sequence[RegisteredWorkflow], threshold: int = 1
 ) -> str | None:
     """Describe the first phase whose false value is no offence, or needs less than `threshold` basis points."""
     for workflow, index, phase in _list_phases(key, workflows):
@@ -74,7 +73,7 @@ async def find_free_forgery(
             excuse = f"has a threshold of {phase.consensus_threshold / 100:g}%"
         elif found := find_excuse(phase, is_tick=phase.is_stream):
             excuse = found
-        elif phase.is_stream and await _is_result_used(deployment, workflow, index):
+        elif phase.is_stream and _has_dependents(workflow, index):
             excuse = "passes on a stream's final result, which a quorum can forge without signing a tick"
         else:
             continue
@@ -101,18 +100,6 @@ def _list_phases(
                 yield workflow, PhaseIndex(number), phase
 
 
-async def _is_result_used(deployment: AvsDeployment, workflow: RegisteredWorkflow, index: PhaseIndex) -> bool:
-    """Return True if a later phase or a consumer receives the phase's result."""
-    if any(index in phase.dependencies for phase in workflow.definition.phases):
-        return True
-    site, place = deployment.source, (workflow.workflow_id, index)
-    asked: list[tuple[str, str, tuple[object, ...]]] = [("Deliveries", "deliveries", place)]
-    asked += [("Reports", "reports", (*place, chain.chain_id)) for chain in deployment.config.chains]
-    for contract, role, arguments in asked:
-        if address := site.addresses.get(role):
-            consumer = await site.chain.view_or_none(
-                load_contract(contract), address, "consumerOf", *arguments
-            )
-            if consumer and any(consumer[0]):
-                return True
-    return False
+def _has_dependents(workflow: RegisteredWorkflow, index: PhaseIndex) -> bool:
+    # A stream's own consumer is a feed, which receives ticks but not the final result.
+    return any(index in phase.dependencies for phase in workflow.definition.phases)

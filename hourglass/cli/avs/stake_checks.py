@@ -148,9 +148,7 @@ class StakeChecks:
         exposures = await read_exposures(self.deployment.slashing_scope, self.key)
         latest, age_s = await read_latest_workflows(self.source), await self._staleness_s()
         obstacles = [find_obstacle(exposure, strategies, age_s) for exposure in exposures]
-        obstacle = next(filter(None, obstacles), None) or await find_free_forgery(
-            self.deployment, self.key, latest
-        )
+        obstacle = next(filter(None, obstacles), None) or find_free_forgery(self.key, latest)
         rates = [
             dict(zip(each.terms.strategies, each.terms.wads, strict=True))
             for each in exposures
@@ -171,7 +169,7 @@ class StakeChecks:
             result = replace(result, seen=result.seen + describe_tolerances(self.key, latest))
             # A version cannot be withdrawn, and only a consumer knows whether it still accepts one.
             earlier = [workflow for workflow in await read_workflows(self.source) if workflow not in latest]
-            if forgery := await find_free_forgery(self.deployment, self.key, earlier, threshold):
+            if forgery := find_free_forgery(self.key, earlier, threshold):
                 result = replace(
                     result, seen=f"{result.seen} An earlier version costs less, because {forgery}."
                 )
