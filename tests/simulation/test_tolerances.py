@@ -214,5 +214,6 @@ def test_no_honest_operator_signs_outside_its_tolerance_despite_crashes_and_byza
 @pytest.mark.usefixtures("tolerant_workflow")
 def test_the_oracle_reports_an_agent_that_skips_the_check(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pipeline, "check_tolerance", lambda *_: None)
-    violations = simulate(Plan(5, 1, 3, NONE), 1).violations
+    # Honest observations spread beyond the tolerance only with some seeds.
+    violations = (each for seed in range(1, 13) for each in simulate(Plan(5, 1, 3, NONE), seed).violations)
     assert any("outside the tolerance of its own observations" in str(each) for each in violations)
