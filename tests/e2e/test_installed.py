@@ -107,8 +107,8 @@ def test_a_newcomer_gets_through_the_first_two_pages(tmp_path: Path) -> None:
     reader = Newcomer(folder, wheel)
 
     try_it, write_one = blocks("README.md", "sh", "## Build your own service")
-    said = reader.follow(try_it, shown=ACTED)
-    assert "operator-5 signed another value than the quorum" in said
+    said = reader.follow(try_it, shown="Contracts now read from the feed")
+    assert "operator-5 observed wrong values" in said
     assert "Contracts now read from the feed" in said
     (folder / "my_workflow.py").write_text(blocks("README.md", "python")[0], "utf-8")
     assert "COMPLETED" in reader.follow(write_one)
