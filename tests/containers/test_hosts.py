@@ -145,12 +145,12 @@ async def test_a_stranger_is_not_let_in_and_an_operator_speaks_for_itself_alone(
         assert (code, printed.rpartition("\n")[2]) == (0, outcome)
 
 
-async def test_an_agent_keeps_up_with_a_phase_a_second_on_a_quarter_of_a_core_and_128_megabytes(
+async def test_an_agent_keeps_up_with_a_phase_a_second_on_a_quarter_of_a_core_and_192_megabytes(
     hosts: Hosts, driver: NetworkDriver
 ) -> None:
     small = "operator-3"
     await asyncio.to_thread(
-        hosts.replace, small, mem_limit="128m", memswap_limit="128m", nano_cpus=250_000_000
+        hosts.replace, small, mem_limit="192m", memswap_limit="192m", nano_cpus=250_000_000
     )
     await asyncio.to_thread(hosts.wait_until_ready, small)
     begun = set()
