@@ -50,7 +50,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Scan:
-    """What happened between two head blocks."""
+    """The changes between two head blocks."""
 
     began: float
     """The event loop time at which the head was requested."""

@@ -24,7 +24,7 @@ MAX_MESSAGE_BYTES = 32 * MIB
 
 
 class HostSettings(StrictModel):
-    """What a host may connect to."""
+    """The destinations that a host may connect to."""
 
     egress: EgressConfig = EgressConfig()
     private_mirrors: tuple[str, ...] = ()

@@ -9,7 +9,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 
 @dataclass(frozen=True, slots=True)
 class Exposure:
-    """What one slasher can do to the stake that is allocated to one operator set."""
+    """One slasher's powers over the stake that is allocated to one operator set."""
 
     slasher: Slasher
     powers: Powers | None

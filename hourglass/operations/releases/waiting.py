@@ -26,7 +26,7 @@ Start = tuple[LoggedEvent, WorkflowExecutionStarted]
 
 @dataclass(frozen=True, slots=True)
 class RestartPlan:
-    """What a switch will do with one execution."""
+    """The action that a switch plans for one execution."""
 
     execution: ExecutionView
     version: RegisteredWorkflow
