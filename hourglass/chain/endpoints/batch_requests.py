@@ -6,7 +6,8 @@ are assumed to be self-hosted nodes, because hosted providers impose varying lim
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,6 +16,8 @@ from hourglass.chain.loop_time import loop_time
 
 MAX_BATCH_SIZE = 32
 """Maximum number of requests in one batch."""
+MAX_HOLD_S = 0.01
+"""The longest time for which requests are collected while an earlier request is still in flight."""
 BATCH_COOLDOWN_S = 60.0
 """Seconds for which batching is disabled after an endpoint fails to respond to a batch."""
 BATCHABLE_METHODS = frozenset(
@@ -46,13 +49,19 @@ def is_batchable(method: str, parameters: Sequence[Any]) -> bool:
 
 @dataclass(slots=True)
 class RequestBatcher:
-    """Collects the requests made to one endpoint during an event loop iteration, and sends them as a batch."""
+    """Collects the requests made to one endpoint during an event loop iteration, and sends them as a batch.
+
+    As in Nagle's algorithm, requests also collect while the endpoint has yet to respond to an earlier one. A request to
+    an idle endpoint never waits, and a busy endpoint gets fewer, larger batches.
+    """
 
     post: Callable[[bytes], Awaitable[HttpResponse]]
     timeout_s: float
     _queued: list[QueuedRequest] = field(default_factory=list)
     _sending: set["asyncio.Task[None]"] = field(default_factory=set)
     _disabled_until: float = 0.0
+    _in_flight: int = 0
+    _hold: asyncio.TimerHandle | None = None
 
     async def submit(self, request: Mapping[str, Any]) -> Any:
         """Queue a request for the next batch and return its successful JSON-RPC response.
@@ -63,11 +72,26 @@ class RequestBatcher:
         loop = asyncio.get_running_loop()
         if loop.time() < self._disabled_until:
             return None
-        if not self._queued:
+        if not self._queued and self._in_flight:
+            self._hold = loop.call_later(MAX_HOLD_S, self._send_all)
+        elif not self._queued:
             loop.call_soon(self._send_all)
         future: asyncio.Future[Any] = loop.create_future()
         self._queued.append((request, future))
         return await future
+
+    @contextmanager
+    def sending(self) -> Iterator[None]:
+        """Mark a batchable request or a batch as in flight."""
+        self._in_flight += 1
+        try:
+            yield
+        finally:
+            self._in_flight -= 1
+            if self._hold is not None:
+                self._hold.cancel()
+                self._hold = None
+                asyncio.get_running_loop().call_soon(self._send_all)
 
     def close(self) -> None:
         """Cancel all batches in flight."""
@@ -75,6 +99,7 @@ class RequestBatcher:
             task.cancel()
 
     def _send_all(self) -> None:
+        self._hold = None
         requested, self._queued = [entry for entry in self._queued if not entry[1].done()], []
         for start in range(0, len(requested), MAX_BATCH_SIZE):
             batch = requested[start : start + MAX_BATCH_SIZE]
@@ -91,7 +116,8 @@ class RequestBatcher:
         try:
             async with asyncio.timeout(self.timeout_s):
                 requests = [{**request, "id": number} for number, (request, _) in enumerate(batch)]
-                http_response = await self.post(json.dumps(requests).encode("ascii"))
+                with self.sending():
+                    http_response = await self.post(json.dumps(requests).encode("ascii"))
             responses = {
                 response["id"]: response
                 for response in json.loads(http_response.body or b"")

@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -76,12 +76,14 @@ class Rpc:
         """
         payload = {"jsonrpc": "2.0", "id": REQUEST_ID, "method": method, "params": parameters}
         try:
-            if self._batcher is not None and is_batchable(method, parameters):
-                batched = await self._batcher.submit(payload)
+            batcher = self._batcher if is_batchable(method, parameters) else None
+            if batcher is not None:
+                batched = await batcher.submit(payload)
                 if batched is not None:
                     return require_result(method, batched["result"])
             async with asyncio.timeout(self.timeout_s):
-                http_response = await self._post(method, json.dumps(payload).encode("ascii"))
+                with nullcontext() if batcher is None else batcher.sending():
+                    http_response = await self._post(method, json.dumps(payload).encode("ascii"))
             if self.budget is not None:
                 body = http_response.body
                 await self.budget.charge(self.budget.max_bytes if body is None else len(body))

@@ -4,8 +4,15 @@ import asyncio
 import json
 from typing import Any
 
+import pytest
+
 from hourglass.chain.endpoints.aiohttp_session import HttpResponse
-from hourglass.chain.endpoints.batch_requests import BATCH_COOLDOWN_S, RequestBatcher, is_batchable
+from hourglass.chain.endpoints.batch_requests import (
+    BATCH_COOLDOWN_S,
+    MAX_HOLD_S,
+    RequestBatcher,
+    is_batchable,
+)
 from hourglass.testing.virtual_time import run_simulated
 
 
@@ -41,6 +48,37 @@ async def test_requests_of_one_moment_are_one_batch_and_each_gets_its_own_answer
     first.cancel()
     assert await second is None
     assert batches == [["a", "reverts", "b"]]
+
+
+def test_requests_collect_while_the_endpoint_is_busy_but_never_wait_for_a_slow_one() -> None:
+    posted: list[tuple[float, list[str]]] = []
+
+    async def post(body: bytes) -> HttpResponse:
+        requests = json.loads(body)
+        posted.append((asyncio.get_running_loop().time(), [one["method"] for one in requests]))
+        return HttpResponse(200, json.dumps([{"id": one["id"], "result": 1} for one in requests]).encode())
+
+    async def send_during(joint: RequestBatcher, busy_s: float) -> float:
+        began = asyncio.get_running_loop().time()
+        with joint.sending():
+            first = asyncio.create_task(joint.submit(asked("a")))
+            await asyncio.sleep(MAX_HOLD_S / 4)
+            second = asyncio.create_task(joint.submit(asked("b")))
+            await asyncio.sleep(busy_s - MAX_HOLD_S / 4)
+        await asyncio.gather(first, second)
+        sent_at, methods = posted.pop()
+        assert methods == ["a", "b"]
+        return sent_at - began
+
+    async def main() -> None:
+        joint = RequestBatcher(post, 1.0)
+        assert await send_during(joint, MAX_HOLD_S / 2) == pytest.approx(MAX_HOLD_S / 2, abs=1e-4)
+        assert await send_during(joint, 30) == pytest.approx(MAX_HOLD_S, abs=1e-4)
+        idle_at = asyncio.get_running_loop().time()
+        await all_of(joint, "c", "d")
+        assert posted == [(idle_at, ["c", "d"])]
+
+    run_simulated(main, 0)
 
 
 def test_an_endpoint_without_batches_is_asked_one_by_one_for_a_while() -> None:
