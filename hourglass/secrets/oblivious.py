@@ -10,6 +10,7 @@ lowest byte, so the caller confirms each position. By then, the text is known to
 
 import os
 import re
+import string
 from collections import defaultdict
 from collections.abc import Generator, Iterable, Iterator
 from functools import cached_property, reduce
@@ -32,6 +33,7 @@ PADDING = 64
 """Number of bits above the text that are always set, because Python shortens an integer that starts with zeros."""
 MAX_PREFILTERED_LENGTH = 512
 """Maximum length of a text for `Prefilter`. Hashing every substring of a longer text can cost more than the search."""
+HEX_DIGITS = string.hexdigits.encode()
 ESCAPE_START = re.compile(r"[%&\\]")
 
 
@@ -81,10 +83,10 @@ class Prefilter:
                 salt + run[start : start + length]
                 for alphabet, pattern, lengths in self._runs
                 for run in pattern.findall(data)
-                # A needle does not fit the narrower alphabets, so a hash in the text cannot contain a base64 needle.
-                if not alphabet or not ALPHABETS[0].fullmatch(run)
+                # A needle does not fit the narrower alphabets, so a base64 needle cannot start in the digits of a hash.
+                for digits_at in [len(run.rstrip(HEX_DIGITS)) if alphabet else len(run)]
                 for length in lengths
-                for start in range(len(run) - length + 1)
+                for start in range(min(digits_at, len(run) - length + 1))
             ]
         )
 
