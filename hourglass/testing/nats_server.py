@@ -5,6 +5,7 @@ imported only for a secured server.
 """
 
 import asyncio
+import atexit
 import itertools
 import os
 import secrets
@@ -12,8 +13,9 @@ import shutil
 import signal
 import socket
 import sys
+from collections import deque
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -37,8 +39,12 @@ at 32,768 on Linux.
 _ports = itertools.count(secrets.randbelow(HIGHEST_PORT - LOWEST_PORT))
 """The counter from which test ports are taken.
 
-It starts at a random port, so concurrent test processes rarely choose the same port. It then counts upwards, so a port
-that is not yet bound is not handed out again.
+It starts at a random port and counts upwards, so a port that is not yet bound is not handed out again.
+"""
+MAX_RESERVATIONS = 64
+_reservations: deque[socket.socket] = deque()
+"""UDP sockets on this process's latest ports. They keep other test processes from choosing a TCP port whose server has
+yet to start, or is being restarted.
 """
 RELOADED, NOT_RELOADED = "Reloaded server configuration", "Failed to reload"
 """The messages that nats-server logs after a successful or failed configuration reload."""
@@ -187,11 +193,29 @@ async def free_port() -> int:
     """
     for _ in range(LOWEST_PORT, HIGHEST_PORT):
         port = LOWEST_PORT + next(_ports) % (HIGHEST_PORT - LOWEST_PORT)
-        with socket.socket() as probe, suppress(OSError):
-            # Bind to all interfaces, since a listener on any local address would conflict.
-            probe.bind(("", port))
+        with suppress(OSError):
+            _reserve(port)
             return port
     raise OSError(f"no port between {LOWEST_PORT} and {HIGHEST_PORT} is free")
+
+
+def _reserve(port: int) -> None:
+    """Reserve a TCP port among the callers of `free_port` on this machine. Raises OSError if it is taken."""
+    with ExitStack() as on_failure, socket.socket() as probe:
+        reservation = on_failure.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        reservation.bind(("127.0.0.1", port))
+        # Bind to all interfaces, since a listener on any local address would conflict.
+        probe.bind(("", port))
+        on_failure.pop_all()
+    _reservations.append(reservation)
+    if len(_reservations) > MAX_RESERVATIONS:
+        _reservations.popleft().close()
+
+
+@atexit.register
+def _release_ports() -> None:
+    while _reservations:
+        _reservations.pop().close()
 
 
 HOSTS = ("localhost", "127.0.0.1")
