@@ -159,7 +159,7 @@ class Hosts:
         **settings: Any,
     ) -> None:
         user = {} if os.geteuid() == 0 else {"user": str(os.geteuid())}
-        container = DockerContainer(image, ports=list(ports))
+        container = DockerContainer(image, ports=list(ports), env=settings.pop("environment", None))
         # mclbn256 unpacks its library there and loads it.
         container.tmpfs["/tmp"] = "exec"
         for path, (where, mode) in (volumes or {}).items():

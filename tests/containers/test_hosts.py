@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from containers.conftest import FIGURE
-from containers.hosts import AGGREGATORS, AT_THE_SITE, OPERATORS, SERVERS, SITE, Hosts
+from containers.hosts import AGGREGATORS, AT_THE_SITE, OPERATORS, SERVED, SERVERS, SITE, Hosts
 from containers.links import slow_link
 from network_driver import NetworkDriver
 
@@ -145,13 +145,13 @@ async def test_a_stranger_is_not_let_in_and_an_operator_speaks_for_itself_alone(
         assert (code, printed.rpartition("\n")[2]) == (0, outcome)
 
 
-async def test_an_agent_keeps_up_with_a_phase_a_second_on_a_quarter_of_a_core_and_192_megabytes(
+async def test_an_agent_keeps_up_with_a_phase_a_second_on_a_quarter_of_a_core_and_128_megabytes(
     hosts: Hosts, driver: NetworkDriver
 ) -> None:
     small = "operator-3"
-    await asyncio.to_thread(
-        hosts.replace, small, mem_limit="192m", memswap_limit="192m", nano_cpus=250_000_000
-    )
+    without_http = {"HOURGLASS_WORKFLOWS": json.dumps([spec for spec in SERVED if "oracle" not in spec])}
+    limits = {"mem_limit": "128m", "memswap_limit": "128m", "nano_cpus": 250_000_000}
+    await asyncio.to_thread(hosts.replace, small, environment=without_http, **limits)
     await asyncio.to_thread(hosts.wait_until_ready, small)
     begun = set()
     for _ in range(20):
@@ -163,5 +163,6 @@ async def test_an_agent_keeps_up_with_a_phase_a_second_on_a_quarter_of_a_core_an
         return begun <= hosts.signed_by(small)
 
     await driver.until("the small host to sign every phase", all_are_signed)
-    await asyncio.to_thread(hosts.replace, small)
+    # The oracle declares hosts, so it needs a host process, for which the manual allows 60 MiB.
+    await asyncio.to_thread(hosts.replace, small, mem_limit="188m", memswap_limit="188m")
     await asyncio.to_thread(hosts.wait_until_ready, small)
