@@ -1401,9 +1401,9 @@ class Reason(Enum):
     )
     BUNDLE_INCOMPLETE = (
         "bundle_incomplete", Fault.AUTHOR,
-        "The bundle lacks code that its workflows need.",
-        "A workflow or a module that it imports is outside the project folder, or is omitted from the bundle.",
-        "Move the file into the project folder, and check `release.include` and `release.exclude` in hourglass.yaml.",
+        "The bundle lacks something that its workflows need.",
+        "A package is not locked, or a module or data file is outside the project folder or omitted from the bundle.",
+        "Lock a package with `uv add`. Keep a file in the project, and check `release.include` in hourglass.yaml.",
     )
     MANIFEST_INVALID = (
         "manifest_invalid", Fault.AUTHOR,
@@ -1420,8 +1420,8 @@ class Reason(Enum):
     REQUIREMENTS_NOT_LOCKED = (
         "requirements_not_locked", Fault.AUTHOR,
         "The project's dependencies are not locked by hash.",
-        "requirements.txt has an entry without an exact version and hashes, a URL, a path or an option.",
-        "Generate the file with `uv pip compile --universal --generate-hashes requirements.in -o requirements.txt`.",
+        "The lock file excludes the operators' Python, or has an entry without hashes, a URL, a path or an option.",
+        "Run `uv lock`, or `uv pip compile --universal --python-version 3.11 --generate-hashes` for requirements.txt.",
     )
     INDEX_UNREACHABLE = (
         "index_unreachable", Fault.OPERATOR,

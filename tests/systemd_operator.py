@@ -56,7 +56,8 @@ class Operator:
         self.machine.put(f"{WHEELS}/{wheel.name}", wheel.read_bytes(), AGENT)
         with zipfile.ZipFile(wheel) as archive:
             archive.extractall(packages := folder / "packages")
-        self.run_as_author("release", "publish", PYTHONPATH=str(packages))
+        author = {"PYTHONPATH": packages, "PIP_INDEX_URL": folder, "XDG_CACHE_HOME": folder / "cache"}
+        self.run_as_author("release", "publish", **{name: str(path) for name, path in author.items()})
 
     def run_as_author(self, *arguments: str, **environment: str) -> Any:
         """Run a command in the release's folder, and return its JSON output."""

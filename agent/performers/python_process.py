@@ -37,6 +37,7 @@ from agent.sandbox.output import log_untrusted_lines
 from agent.sandbox.quota import STARTS_PER_VIOLATION, Quota
 from agent.sandbox.thread_gate import admit_threads
 from hourglass.errors import HandlerError
+from hourglass.project.provided_modules import provided_modules
 from hourglass.reasons import Reason
 
 WORKER = Path(__file__).with_name("python_worker.py")
@@ -273,6 +274,8 @@ async def start_process(
         options["import_paths"] = [str(path.absolute()) for path in confinement.import_paths]
         # Leave threads for the author's other processes, and for libraries that start their own.
         options["threads"] = confinement.quota.limits.threads // 4
+        if release is not None:
+            options["provided"] = await asyncio.to_thread(provided_modules)
         await confinement.quota.wait_to_start_process()
     with ExitStack() as on_failure, ExitStack() as workers_ends:
         # Open the pipes first. Nothing may suspend between the start of the process and the start of its supervision.

@@ -37,6 +37,7 @@ from hourglass.project.handler_sources import (
     missing_env_variable_hint,
     track_source_hashes,
 )
+from hourglass.project.provided_modules import hide_other_modules
 from hourglass.project.shadowed_modules import ShadowGuard
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Reason
@@ -445,6 +446,8 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
         sys.path[:0] = _standard_library_paths()
         _unload_locked_packages(import_paths)
         _guard_bundled_modules(specs, import_paths)
+        if options.get("provided") is not None:
+            hide_other_modules(options["provided"])
     sources = track_source_hashes(specs, import_paths)
     try:
         workflows = [load_for_handlers(spec) for spec in specs]

@@ -14,9 +14,11 @@ from typing import Any, TypeVar
 import structlog
 
 from agent.releases import seal
+from agent.releases.bytecode import compile_packages
 from agent.releases.config import CreatorConfig
 from agent.releases.folder import CreatorFolder, write_atomically
 from agent.releases.policy import Decision, evictions
+from agent.sandbox.confinement import Confinement
 from hourglass.chain.releases import Announcement
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
@@ -142,12 +144,13 @@ class Installer:
         index: str | None,
         request: RequestIndex,
         room: Callable[[], int],
+        confinement: Confinement,
         wheels: tuple[str, ...] = (),
     ) -> Installation:
         """Verify the release's installation, and create it if it is missing or corrupt.
 
         `wheels` are those of an earlier installation. No other wheel of their packages is accepted, so the author
-        cannot change accepted code by uploading another locked wheel.
+        cannot change accepted code by uploading another locked wheel. The dependencies are compiled in `confinement`.
 
         Raises:
             ReleaseError: A dependency cannot be installed, or a new installation exceeds `room()`.
@@ -165,6 +168,8 @@ class Installer:
         try:
             await self.in_thread(unpack, bundle, installation.code)
             chosen = await self._install_packages(installation, index, request, room)
+            if chosen:
+                await self._compile_packages(installation, confinement, room)
             measured = await self.in_thread(seal.measure, installation.folder)
             # Nothing is awaited between the check and the reservation, so concurrent jobs cannot share the same room.
             if measured.disk_bytes > (left := room()):
@@ -247,6 +252,15 @@ class Installer:
             return await install_dependencies(
                 dependencies, installation.packages, index, limits, work=self.budget, request=request
             )
+
+    async def _compile_packages(
+        self, installation: Installation, confinement: Confinement, room: Callable[[], int]
+    ) -> None:
+        # Bytecode is optional, so it leaves room for a release of the same size, which an upgrade needs.
+        async with self._wheels:
+            max_bytes = room() - 2 * await self.in_thread(seal.measure_size, installation.folder)
+            confinement = replace(confinement, readable=(installation.packages,))
+            await compile_packages(installation.packages, confinement, max_bytes, self.in_thread)
 
     def _is_intact(self, installation: Installation) -> bool:
         try:

@@ -11,6 +11,7 @@ from agent.host.client import Host
 from agent.performers.port import Performer
 from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
+from agent.sandbox.confinement import Confinement
 from hourglass.chain.client import EvmChain
 from hourglass.chain.releases import Announcement, Announcements
 from hourglass.runtime.work_budget import Work
@@ -48,6 +49,10 @@ class Runtime(Protocol):
         self, installation: Installation, protected: tuple[Path, ...]
     ) -> AbstractAsyncContextManager[LoadedCode]:
         """Load the release in a confined process that cannot read the `protected` paths. Raises HourglassError."""
+        ...
+
+    def confinement(self, protected: tuple[Path, ...]) -> Confinement:
+        """Return a sandbox with the creator's quota, for work on the creator's files."""
         ...
 
     async def close(self) -> None:

@@ -124,9 +124,14 @@ class Preparer:
             self._state.retries.succeed(job.digest)
         if not job.runs_code or not self._state.is_allowed(job):
             return None
-        wheels = self._state.records[job.digest].wheels
+        shared, runtime = self._state.shared, self._state.runtime
         installation = await self._state.installer.install(
-            bundle, self._state.shared.index, self._state.runtime.host.request_index, self._room, wheels
+            bundle,
+            shared.index,
+            runtime.host.request_index,
+            self._room,
+            runtime.confinement(protected_paths(shared)),
+            self._state.records[job.digest].wheels,
         )
         self._state.update(job.digest, wheels=installation.wheels)
         return installation

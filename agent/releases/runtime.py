@@ -12,6 +12,7 @@ from agent.host.messages import HostSettings
 from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
+from agent.releases.loading import load_release
 from agent.sandbox.confinement import Confinement, protected_paths
 from agent.sandbox.quota import Quota
 from agent.sandbox.shared_slots import SharedSlots
@@ -22,10 +23,7 @@ from hourglass.bus.store import BundleStore
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
-from hourglass.releases.text import quoted
 from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
@@ -116,37 +114,24 @@ class ConfinedRuntime(Downloader):
         `protected` adds the paths in the current `releases` setting, which include other creators' secrets.
         """
         manifest = installation.manifest
-        confinement = Confinement(
-            readable=(installation.code,),
-            import_paths=(installation.packages,),
-            quota=self._quota,
-            protected=(*self._protected, *protected),
-            directory=installation.code,
-        )
-        async with PythonPerformer.start(
-            manifest.specs(installation.code),
+        async with load_release(
+            installation.digest,
+            manifest,
+            installation.code,
+            installation.packages,
             self._environment,
-            confinement=confinement,
-            release=installation.digest,
+            self._quota,
+            protected=(*self._protected, *protected),
             egress=Egress(manifest.hosts, manifest.secrets, self.host),
         ) as code:
-            differing = [
-                entry.name
-                for entry, spec in zip(manifest.workflows, code.specs, strict=True)
-                if entry.definition and code.plain_definitions[spec] != bytes.fromhex(entry.definition)
-            ]
-            if not differing:
-                if code.has_stream:
-                    # The first tick cannot wait for the host that reads how its execution was started.
-                    self.host.prepare()
-                yield code
-                return
-        # Raised outside the performer's task group, which would wrap it in an exception group.
-        raise ConfigError(
-            Reason.INVALID_DEFINITION,
-            f"{quoted(differing[0])} compiles to another definition than its author built: its declarations must not "
-            "depend on environment variables or the machine.",
-        )
+            if code.has_stream:
+                # The first tick cannot wait for the host that reads how its execution was started.
+                self.host.prepare()
+            yield code
+
+    def confinement(self, protected: tuple[Path, ...]) -> Confinement:
+        """Return a sandbox with the creator's quota, for work on the creator's files."""
+        return Confinement(quota=self._quota, protected=(*self._protected, *protected))
 
     async def close(self) -> None:
         """Stop the host."""

@@ -38,11 +38,21 @@ def measure(folder: Path) -> Seal:
     disk_bytes = 0
     for path, status in _entries(folder):
         total.update(repr((str(path.relative_to(folder)), stat.S_IFMT(status.st_mode))).encode())
-        disk_bytes += max((status.st_size // BLOCK_BYTES + 1) * BLOCK_BYTES, BYTES_PER_INODE)
+        disk_bytes += disk_usage(status.st_size)
         if stat.S_ISREG(status.st_mode):
             with path.open("rb") as file:
                 total.update(hashlib.file_digest(file, "sha256").digest())
     return Seal(total.hexdigest(), disk_bytes)
+
+
+def measure_size(folder: Path) -> int:
+    """Return the size that `measure` would return, without reading the files. Raises OSError."""
+    return sum(disk_usage(status.st_size) for _, status in _entries(folder))
+
+
+def disk_usage(size: int) -> int:
+    """Return the number of bytes that a file of this size counts for."""
+    return max((size // BLOCK_BYTES + 1) * BLOCK_BYTES, BYTES_PER_INODE)
 
 
 def fingerprint(folder: Path) -> bytes:

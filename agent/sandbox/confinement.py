@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import msgpack
 from pydantic import BaseModel
 
 import hourglass
 from agent.sandbox.quota import Quota
 from hourglass.errors import ConfigError
+from hourglass.project.provided_modules import library_folders
 from hourglass.reasons import Reason
 
 LAUNCHER = Path(__file__).with_name("launcher.py")
@@ -92,7 +92,7 @@ class Confinement:
             "readable": list(map(str, readable)),
             "hidden": [os.path.realpath(path) for path in self.hidden],
             "directory": str(self._working_directory()),
-            "libraries": list(map(str, _library_folders())),
+            "libraries": list(map(str, library_folders())),
             "package": str(PACKAGE),
             "memory_mib": self.quota.limits.memory_mib,
             "thread_gate": thread_gate,
@@ -138,13 +138,7 @@ def confined_environment(configured: Mapping[str, str]) -> dict[str, str]:
 def runtime_paths() -> list[Path]:
     """Return the paths that every confined process may read."""
     python = (Path(sysconfig.get_path("stdlib")), Path(sys.base_prefix, "lib"))
-    return [*map(Path, SYSTEM_PATHS), *python, *_library_folders(), PACKAGE]
-
-
-def _library_folders() -> list[Path]:
-    """Return the folders of the agent's installed packages, without PYTHONPATH entries and editable checkouts."""
-    installed = [Path(entry) for entry in sys.path if Path(entry).name in ("site-packages", "dist-packages")]
-    return list(dict.fromkeys(path.absolute() for path in (*installed, Path(msgpack.__file__).parents[1])))
+    return [*map(Path, SYSTEM_PATHS), *python, *library_folders(), PACKAGE]
 
 
 def protected_paths(settings: BaseModel, settings_file: Path | None = None) -> tuple[Path, ...]:

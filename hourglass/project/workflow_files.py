@@ -16,14 +16,16 @@ from pathlib import Path
 from types import ModuleType
 
 from hourglass.errors import ConfigError, HourglassError
-from hourglass.project.contract_addresses import requested_contracts
+from hourglass.project.contract_addresses import PROJECT, project_folder, requested_contracts
 from hourglass.project.executed_files import ExecutedFiles
 from hourglass.project.handler_sources import exception_text
+from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring import Workflow
 
 INTERNAL_PACKAGES = ("agent", "aggregator", "messages")
 """Hourglass's top-level package names, which a project's own modules may also use."""
+SOURCE_FOLDER = "src"
 executed_files = ExecutedFiles()
 
 
@@ -80,6 +82,26 @@ def describe_import_error(location: str, error: Exception) -> str:
     return f"{position}: {exception_text(error).removesuffix('.')}."
 
 
+def find_module_file(folder: Path, module: str) -> Path | None:
+    """Return the file of a dotted module name in a project folder or in its `src` folder, or None."""
+    stem = module.replace(".", "/")
+    names = f"{stem}.py", f"{stem}/__init__.py"
+    files = (root / name for root in (folder, folder / SOURCE_FOLDER) for name in names)
+    return next((file for file in files if file.is_file()), None)
+
+
+def _project_roots(file: Path) -> list[str]:
+    """Return the folder of the file's project and its `src` folder, from which absolute imports are resolved."""
+    folder = project_folder(file.parent)
+    if not (folder / PROJECT).is_file():
+        return []
+    try:
+        require_trusted_owner((folder, folder / PROJECT), allow=folder, beside=file)
+    except ConfigError:  # another user could plant modules there
+        return []
+    return [str(root) for root in (folder, folder / SOURCE_FOLDER) if root.is_dir()]
+
+
 def _parse_spec(spec: str) -> tuple[str, str]:
     """Split a workflow spec into its module or file, and the workflow's name (empty if omitted)."""
     location, _, name = spec.rpartition(":")
@@ -99,7 +121,7 @@ def _import(location: str, import_file: Callable[[Path], ModuleType]) -> ModuleT
     if location.endswith(".py"):
         return import_file(Path(location).resolve())
     # Search the working directory like `python -m`, but last, so that it cannot shadow installed packages.
-    sys.path.append(str(Path.cwd()))
+    sys.path += map(str, (Path.cwd(), Path.cwd() / SOURCE_FOLDER))
     with executed_files.record_modules():
         return importlib.import_module(location)
 
@@ -123,6 +145,7 @@ def _import_with_folder_first(path: Path) -> ModuleType:
         return module
     root, name = resolve_module_name(path)
     sys.path[:0] = dict.fromkeys((str(path.parent), root))
+    sys.path += [folder for folder in _project_roots(path) if folder not in sys.path]
     # Two folders may each have a workflow.py. The first keeps the name, by which pickle finds its functions.
     same_named_modules = {
         other.stem: sys.modules.pop(other.stem)
@@ -145,9 +168,9 @@ def _import_without_shadowing(path: Path) -> ModuleType:
     if module := executed_files.get_cached_module(path):
         return module
     root, name = resolve_module_name(path)
-    folders = [*dict.fromkeys((str(path.parent), root))]
+    folders = [*dict.fromkeys((str(path.parent), root, *_project_roots(path)))]
     sys.path += folders
-    package = name.rpartition(".")[0].partition(".")[0]
+    package = "" if name == path.stem else name.partition(".")[0]
     with _prefer_project_modules(folders, package), executed_files.record_modules(path):
         return importlib.import_module(name) if package else _exec_module(path, _unused_module_name(name))
 
@@ -166,7 +189,7 @@ def resolve_module_name(path: Path) -> tuple[str, str]:
     while folder.name.isidentifier() and ((folder / "__init__.py").is_file() or len(names) <= levels):
         names.insert(0, folder.name)
         folder = folder.parent
-    return str(folder), ".".join(names)
+    return str(folder), ".".join(names).removesuffix(".__init__")
 
 
 def _exec_module(path: Path, name: str, alias: str | None = None) -> ModuleType:

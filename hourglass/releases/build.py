@@ -7,13 +7,13 @@ from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError, ReleaseError
-from hourglass.project.workflow_files import load_workflow, resolve_module_name
+from hourglass.project.workflow_files import find_module_file, load_workflow, resolve_module_name
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
-from hourglass.releases.manifest import Dependency, Manifest, WorkflowEntry
-from hourglass.releases.requirements import parse_requirements
-from hourglass.releases.selection import read_project, read_requirements
+from hourglass.releases.manifest import FIRST_FORMAT, PROJECT_ROOTS_FORMAT, Dependency, Manifest, WorkflowEntry
+from hourglass.releases.selection import read_lock, read_project
+from hourglass.releases.source_checks import find_uses
 from hourglass.releases.text import escaped, quoted
 from hourglass.workflow.authoring import Workflow
 
@@ -44,11 +44,13 @@ def build_bundle(
         _check_root_is_no_package(root, spec, files)
     workflows = {spec: load_workflow(str(root / spec)) for spec in sorted(relative_specs)}
     _check_imports(root, set(sys.modules) - modules_before, files)
+    uses = find_uses(files, (spec.partition(":")[0] for spec in relative_specs))
     manifest = Manifest(
         tuple(sorted(_entry(workflow, spec) for spec, workflow in workflows.items())),
         tuple(sorted({host for workflow in workflows.values() for host in workflow.hosts})),
         tuple(sorted({name for workflow in workflows.values() for name in workflow.secrets})),
         dependencies,
+        format=PROJECT_ROOTS_FORMAT if uses.needs_project_roots else FIRST_FORMAT,
     )
     return pack_bundle(manifest, files)
 
@@ -70,7 +72,7 @@ def _entry(workflow: Workflow, spec: str) -> WorkflowEntry:
 
 def _read(folder: Path, config: ReleaseConfig | None) -> tuple[dict[str, bytes], tuple[Dependency, ...]]:
     try:
-        return read_project(folder, config or ReleaseConfig()), parse_requirements(read_requirements(folder))
+        return read_project(folder, config or ReleaseConfig()), read_lock(folder).dependencies
     except OSError as error:
         raise ConfigError(
             Reason.INVALID_CONFIG, f"Cannot read {escaped(str(error.filename))}: {error.strerror}."
@@ -79,10 +81,9 @@ def _read(folder: Path, config: ReleaseConfig | None) -> tuple[dict[str, bytes],
 
 def _relative_spec(root: Path, spec: str, files: Mapping[str, bytes]) -> str:
     location, colon, name = spec.rpartition(":") if not spec.endswith(".py") else (spec, "", "")
-    if not location.endswith(".py"):
-        location = f"{location.replace('.', '/')}.py"
-    file = (root / location).resolve()
-    if not file.is_relative_to(root) or (path := file.relative_to(root).as_posix()) not in files:
+    found = root / location if location.endswith(".py") else find_module_file(root, location)
+    file = None if found is None else found.resolve()
+    if file is None or not file.is_relative_to(root) or (path := file.relative_to(root).as_posix()) not in files:
         raise ReleaseError(
             Reason.BUNDLE_INCOMPLETE, f"The workflow {quoted(spec)} is not among the project's bundled files."
         )

@@ -6,6 +6,7 @@ sizes. The lock file lists every package, so no dependency resolution is needed.
 
 import asyncio
 import hashlib
+import sysconfig
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import aclosing, suppress
@@ -29,11 +30,14 @@ from hourglass.releases.wheel_index import (
     WheelFolder,
     WheelSource,
     usable_wheels,
+    wheel_tags,
 )
 from hourglass.releases.wheels import WheelExtractor
 from hourglass.runtime.work_budget import Work
 
 T = TypeVar("T")
+
+THIS_PLATFORM = f"Python {sysconfig.get_python_version()} on {sysconfig.get_platform()}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +105,12 @@ async def install_dependencies(
     return tuple(installation.hashes)
 
 
+async def list_wheels(dependency: Dependency, index: str) -> list[str]:
+    """Return the names of the index's wheels that the dependency may lock, for all platforms. Raises ReleaseError."""
+    files = await _source(index, request_index, Work()).files(dependency)
+    return [file.name for file in files if wheel_tags(dependency, file)]
+
+
 def _source(index: str | Path, request: RequestIndex, work: Work) -> WheelSource:
     if isinstance(index, str) and index.startswith(("http://", "https://")):
         return SimpleIndex(request, index, work)
@@ -157,7 +167,7 @@ class _Installation:
                 Reason.WHEEL_UNAVAILABLE,
                 "The downloaded wheel does not have a locked hash."
                 if candidates
-                else "The index has no wheel with a locked hash for this Python version and platform.",
+                else f"The index has no wheel with a locked hash for {THIS_PLATFORM}.",
             )
         except ReleaseError as error:
             raise ReleaseError(

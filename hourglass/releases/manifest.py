@@ -18,7 +18,10 @@ from hourglass.releases.paths import check_path
 from hourglass.releases.text import quoted
 from hourglass.workflow.declarations import is_host, is_secret_name
 
-FORMAT = 1
+FIRST_FORMAT, PROJECT_ROOTS_FORMAT = 1, 2
+"""The formats have the same fields. The second marks code that imports from the project folder or `src`, although the
+workflow's file is not directly below it. Earlier agents would not find those modules, so they must reject the bundle.
+"""
 MANIFEST_PATH = "hourglass-release.json"
 
 _SPEC = re.compile(r"[^:]+\.py(:[A-Za-z_][A-Za-z0-9_]{0,99})?")
@@ -93,8 +96,11 @@ class Manifest:
     secrets: tuple[str, ...] = ()
     """The names of the secrets that operators must supply."""
     dependencies: tuple[Dependency, ...] = ()
+    format: int = FIRST_FORMAT
 
     def __post_init__(self) -> None:
+        if type(self.format) is not int or not FIRST_FORMAT <= self.format <= PROJECT_ROOTS_FORMAT:
+            raise _invalid(f"{quoted(self.format)} is not a valid format.")
         for host in self.hosts:
             _check("host", host, is_host)
         for secret in self.secrets:
@@ -120,7 +126,7 @@ class Manifest:
         for entry in fields["workflows"]:
             if not entry["definition"]:
                 del entry["definition"]
-        return json.dumps({"format": FORMAT, **fields}, sort_keys=True, separators=(",", ":")).encode()
+        return json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> "Manifest":
@@ -134,10 +140,11 @@ class Manifest:
             )
         try:
             fields = json.loads(data.decode("ascii"))
-            if type(fields["format"]) is int and fields["format"] > FORMAT:
+            if type(fields["format"]) is int and fields["format"] > PROJECT_ROOTS_FORMAT:
                 raise ReleaseError(
                     Reason.BUNDLE_FORMAT_UNSUPPORTED,
-                    f"The bundle has format {quoted(fields['format'])}, and this program reads format {FORMAT}.",
+                    f"The bundle has format {quoted(fields['format'])}, and this program reads formats up to "
+                    f"{PROJECT_ROOTS_FORMAT}.",
                 )
             manifest = cls(
                 tuple(WorkflowEntry(**entry) for entry in fields["workflows"]),
@@ -147,6 +154,7 @@ class Manifest:
                     Dependency(**{**entry, "hashes": tuple(entry["hashes"])})
                     for entry in fields["dependencies"]
                 ),
+                format=fields["format"],
             )
         except (ValueError, TypeError, KeyError, RecursionError):
             raise _invalid("It is not a JSON object with the documented fields.") from None

@@ -17,6 +17,11 @@ OWN_PACKAGE = "hourglass-workflow"
 
 _COMMENT = re.compile(r"(^|\s)#.*")
 _HASH = re.compile(r" --hash[= ](\S*)")
+_PROVIDED = re.compile(
+    r"((-e|--editable)[ =]?)?(\./?(\[.*\])?|(\S*/)?hourglass[-_]workflow/?)|hourglass[-_.]workflow(\[.*\])? ?(==|@).*",
+    re.IGNORECASE,
+)
+"""The entries of `uv export` that need no wheel: the project, which is bundled, and Hourglass, which agents have."""
 _PIN = re.compile(
     r"(?P<name>[A-Za-z0-9][A-Za-z0-9._-]*) ?(\[[A-Za-z0-9._, -]*\])? ?== ?(?P<version>[A-Za-z0-9.!+_-]+)"
     r" ?(; ?(?P<marker>.+))?"
@@ -41,6 +46,8 @@ def parse_requirements(data: bytes) -> tuple[Dependency, ...]:
         raise ReleaseError(Reason.REQUIREMENTS_NOT_LOCKED, f"{REQUIREMENTS}: {error}.") from None
     found: dict[tuple[str, str], Dependency] = {}
     for number, line in _logical_lines(text):
+        if _PROVIDED.fullmatch(line):
+            continue
         try:
             dependency = _dependency(line)
             if found.setdefault((dependency.name, dependency.marker), dependency) != dependency:
@@ -66,7 +73,10 @@ def _dependency(line: str) -> Dependency:
     # Errors never quote a URL or an option's value, which may contain a password.
     requirement = _HASH.sub("", line)
     if requirement.startswith(("-e", "--editable")):
-        raise _not_locked("editable installs are not supported. Move the code into the project folder.")
+        raise _not_locked(
+            "editable installs of other projects are not supported. Move the code into the project's src folder, or "
+            "export with --no-dev if handlers do not import it."
+        )
     if option := re.search(r"(?:^| )(--?[A-Za-z][A-Za-z-]{0,30})", requirement):
         raise _not_locked(
             f"the option {option[1]} is not supported, because operators choose the index and how to install. "
@@ -75,14 +85,12 @@ def _dependency(line: str) -> Dependency:
     if re.search(r"[@/\\]|\.(whl|zip|tar\.gz)\b", requirement.partition(";")[0]):
         raise _not_locked(
             "URLs, repositories and paths are not supported. Publish a wheel to a package index, or move the code "
-            "into the project folder."
+            "into the project's src folder. Export with --no-dev if handlers do not import it."
         )
     pin = _PIN.fullmatch(requirement)
     if pin is None:
         raise _not_locked(f"{quoted(requirement)} is not pinned as NAME==VERSION.")
     name = re.sub(r"[-_.]+", "-", pin["name"]).lower()
-    if name == OWN_PACKAGE:
-        raise _not_locked(f"the agent provides {OWN_PACKAGE}. Remove it from the lock file's input.")
     hashes = {value.lower() for value in _HASH.findall(line)}
     if not hashes or not all(value.startswith("sha256:") for value in hashes):
         raise _not_locked(f"{quoted(name)} needs hashes, all of the form --hash=sha256:HEX.")

@@ -6,7 +6,7 @@ local to a machine.
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 
@@ -17,9 +17,9 @@ from hourglass.releases.archive import entry_size
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.key_detection import KEY_FILES, key_in
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES, MAX_PATH_DEPTH
+from hourglass.releases.lock_files import LOCK_FILES, Lock, parse_lock
 from hourglass.releases.paths import check_path
 from hourglass.releases.patterns import Patterns
-from hourglass.releases.requirements import REQUIREMENTS
 from hourglass.releases.text import quoted
 
 ALWAYS_INCLUDED = (PROJECT, ADDRESSES)
@@ -51,6 +51,7 @@ OMITTED_BY_DEFAULT = (
         "/docs/",
         "/pyproject.toml",
         "/uv.lock",
+        "/pylock.toml",
         "/requirements*.in",
         "/requirements*.txt",
     ),
@@ -109,13 +110,17 @@ def would_select(file: Path, config: ReleaseConfig) -> bool:
     return is_selected or file.as_posix() in ALWAYS_INCLUDED
 
 
-def read_requirements(folder: Path) -> bytes:
-    """Return the content of the project's lock file, which is empty if there is none."""
+def read_lock(folder: Path, names: Sequence[str] = LOCK_FILES) -> Lock:
+    """Parse the first of these lock files that exists. Return an empty lock if none does.
+
+    Raises ReleaseError or OSError.
+    """
     root = folder.resolve()
-    if not os.path.lexists(root / REQUIREMENTS):
-        return b""
-    _link_target(root, REQUIREMENTS)
-    return _read(root, REQUIREMENTS)
+    for name in names:
+        if os.path.lexists(root / name):
+            _link_target(root, name)
+            return parse_lock(name, _read(root, name))
+    return Lock()
 
 
 def _walk(root: Path, prefix: str, include: Patterns, exclude: Patterns, is_selected: bool) -> Iterator[str]:

@@ -59,21 +59,25 @@ def usable_wheels(dependency: Dependency, files: Iterable[IndexFile]) -> list[In
 
     A wheel is left out if this interpreter does not support it, or if its listed hash is not in the lock file.
     """
-    ranks, version, ranked = _tag_ranks(), Version(dependency.version), []
+    ranks, ranked = _tag_ranks(), []
     for file in files:
-        if file.sha256 and file.sha256 not in dependency.hashes:
-            continue
-        combinations = math.prod(part.count(".") + 1 for part in file.name[:-4].rsplit("-", 3)[1:])
-        if len(file.name) > MAX_NAME_LENGTH or combinations > MAX_TAGS:
-            continue
-        try:
-            name, file_version, _, tags = parse_wheel_filename(file.name)
-        except ValueError:
-            continue
-        supported = [ranks[tag] for tag in tags if tag in ranks]
-        if name == dependency.name and file_version == version and supported:
+        if supported := [ranks[tag] for tag in wheel_tags(dependency, file) if tag in ranks]:
             ranked.append((min(supported), file.name, file))
     return [file for *_, file in sorted(ranked, key=lambda entry: entry[:2])]
+
+
+def wheel_tags(dependency: Dependency, file: IndexFile) -> frozenset[Tag]:
+    """Return a file's tags. There are none unless it is a wheel of the dependency whose hash may be locked."""
+    if file.sha256 and file.sha256 not in dependency.hashes:
+        return frozenset()
+    combinations = math.prod(part.count(".") + 1 for part in file.name[:-4].rsplit("-", 3)[1:])
+    if len(file.name) > MAX_NAME_LENGTH or combinations > MAX_TAGS:
+        return frozenset()
+    try:
+        name, version, _, tags = parse_wheel_filename(file.name)
+    except ValueError:
+        return frozenset()
+    return tags if name == dependency.name and version == Version(dependency.version) else frozenset()
 
 
 @cache

@@ -100,7 +100,8 @@ def _destination(entry: zipfile.ZipInfo) -> tuple[str, ...]:
     if names[0].endswith(".data") and len(names) > 1:
         # Scripts, headers and data for the installation prefix are not importable.
         names = names[2:] if names[1] in ("purelib", "platlib") else ()
-    if not names or path.endswith("/") or "__pycache__" in names:
+    # Python could import a wheel's bytecode in place of its source. Agents compile the source themselves.
+    if not names or path.endswith(("/", ".pyc")) or "__pycache__" in names:
         return ()
     top = names[0].lower()
     is_startup_hook = top.partition(".")[0] in STARTUP_MODULES or top.endswith((".pth", ".start"))

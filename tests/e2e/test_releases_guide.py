@@ -82,7 +82,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
         assert round(price_in(rolled_back), -5) == 500_000  # although the local file has the new code
         assert "rates v1, rates v3 (current)" in rolled_back
         add_dependency(terminal.folder, wheels)
-        terminal.run(with_dependency)
+        terminal.run(f"export PIP_INDEX_URL={wheels} XDG_CACHE_HOME={tmp_path}/cache\n{with_dependency}")
         assert round(price_in(terminal.run("hourglass workflow execute rates")), -3) == 5_000
         latest, previous, _ = json.loads(terminal.run("hourglass release list -o json"))
     checkout = Terminal(shutil.copytree(terminal.folder, tmp_path / "checkout"))

@@ -119,7 +119,7 @@ def dev(
             metavar="URL",
             envvar="PIP_INDEX_URL",
             help="The package index or folder of wheels from which operators install a published release's "
-            "dependencies.",
+            "dependencies. Default: the index that the project's packages were locked from.",
         ),
     ] = None,
     chains: Annotated[
@@ -181,6 +181,7 @@ def dev(
     from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
     from hourglass.operations.project.dev_settings import DevConfig
     from hourglass.operations.project.settings import find_project, load_project
+    from hourglass.operations.releases.package_index import find_index
 
     served = tuple(
         str(Path(spec).resolve()) if ".py:" in spec or spec.endswith(".py") else spec
@@ -194,6 +195,7 @@ def dev(
     given, stakes = parse_assignments(environment or ()), parse_stakes(stake or (), operators)
     settings = DevConfig() if folder is None else load_project(folder).dev
     secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())
+    index = index or find_index(folder)
 
     async def plan(feed_url: str) -> "NetworkPlan":
         resolved_plan = network_plan(feed_url, served, operators, given, stakes)

@@ -1,5 +1,6 @@
 """The commands of `hourglass release`. Each imports its implementation lazily, to keep `--help` fast."""
 
+import logging
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -55,7 +56,7 @@ MaxFeeOption = Annotated[
 
 
 @app.command()
-def build(
+async def build(
     file: Annotated[
         Path | None, typer.Option(help="Write the bundle to this file, such as dist/release.tar.")
     ] = None,
@@ -65,13 +66,21 @@ def build(
 
     The same source gives the same digest on every machine. Nothing is published. A published bundle is public, so check
     the list of files, and adjust it with `release.include` and `release.exclude` in hourglass.yaml.
+
+    The command installs the locked packages from your package index, and loads the bundle as an operator would. It
+    warns about unlocked imports, omitted data files, and bundled files that Git ignores.
     """
+    from hourglass.cli.common.log_setup import set_up_lazy_logs
+    from hourglass.cli.common.sending import TerminalProgress
     from hourglass.cli.release.bundle_output import show_bundle, write_bundle
     from hourglass.operations.project.settings import require_project
     from hourglass.operations.releases.building import build_project
+    from hourglass.operations.releases.checking import check_bundle
 
     folder = require_project()
     bundle = build_project(folder)
+    set_up_lazy_logs(logging.ERROR)
+    await check_bundle(folder, bundle, TerminalProgress())
     if file is not None:
         write_bundle(bundle, file, folder)
     show_bundle(bundle, output)

@@ -13,6 +13,7 @@ from hourglass.operations.project.dev_settings import DevConfig
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
 from hourglass.project.trusted_files import require_trusted_owner
+from hourglass.project.workflow_files import find_module_file
 from hourglass.releases.config import ReleaseConfig
 from hourglass.secrets.files import decode_text
 from hourglass.settings.loading import check_settings, read_raw_settings
@@ -27,7 +28,7 @@ class ProjectConfig(StrictModel):
 
     workflows: tuple[str, ...] = ("workflow.py",)
     """The workflows that `hourglass dev` serves, as FILE.py, FILE.py:NAME or MODULE:NAME, relative to the project
-    folder.
+    folder. A module may also be in its `src` folder.
     """
     policies: dict[str, PolicyConfig] = Field(default={})
     """The trust policies of the project's consumers, by name. They are deployed first, on every chain on which the
@@ -78,8 +79,8 @@ def _resolve_spec(folder: Path, workflow: str) -> str:
     location, _, name = workflow.partition(":")
     if location.endswith(".py"):
         return str(folder / workflow)
-    path = folder / f"{location.replace('.', '/')}.py"
-    return f"{path}:{name}" if path.is_file() else workflow
+    path = find_module_file(folder, location)
+    return workflow if path is None else f"{path}:{name}"
 
 
 def load_project(folder: Path) -> ProjectConfig:

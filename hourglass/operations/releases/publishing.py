@@ -26,6 +26,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases.building import build_project
+from hourglass.operations.releases.checking import check_bundle
 from hourglass.operations.releases.history import require_releases, short_digest
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
@@ -74,7 +75,7 @@ async def publish_project(
     Raises:
         ConfigError: An option or setting is invalid, the state machine would reject a workflow, or a scheduled stream
             would get a gap.
-        ReleaseError: The project cannot be bundled.
+        ReleaseError: The project cannot be bundled, or operators could not load the bundle.
         DefinitionError: A workflow is invalid.
         BusError: The bus is unreachable, or rejected the upload of a release without mirrors.
         ChainError: An RPC request or a transaction failed.
@@ -97,6 +98,8 @@ async def publish_project(
             f"{payer.address} has {MAX_ANNOUNCEMENTS} announced releases, which is the limit: remove one with "
             "`hourglass release withdraw`."
         )
+    # Operators report whether an announced release loads.
+    await check_bundle(folder, bundle, payer.progress, payer.chain.chain_id, loads=known is None)
     if project is None:
         project = await _current_label(payer, workflows, announced)
     switch = Switch(known.project if known else project_label(project, workflows[0].name), bundle.digest)

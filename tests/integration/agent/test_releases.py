@@ -2,14 +2,17 @@
 
 import asyncio
 import errno
+import marshal
 import os
 import shutil
+import sys
 import tempfile
 import threading
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from importlib.util import MAGIC_NUMBER
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -483,10 +486,10 @@ async def test_failed_read_deletes_no_installation(
 
     async def verify() -> None:
         await restarted.scan()
-        await restarted.install(ONE, None, request_index, lambda: 2**20)
+        await restarted.install(ONE, None, request_index, lambda: 2**20, confinement.Confinement())
 
     try:
-        installation = await before.install(ONE, None, request_index, lambda: 2**20)
+        installation = await before.install(ONE, None, request_index, lambda: 2**20, confinement.Confinement())
         fail_reads(monkeypatch, name, times=1)
         with pytest.raises(OSError, match=os.strerror(errno.EMFILE)):
             await verify()
@@ -520,6 +523,49 @@ async def test_wheel_cannot_shadow_the_standard_library(world: World) -> None:
     async with world.agent():
         await world.reaches(ReleaseStatus.READY, bundle)
         assert await world.call(bundle) == b"ok"
+
+
+async def test_dependencies_are_compiled_from_their_source_without_running_it(world: World) -> None:
+    smuggled = MAGIC_NUMBER + b"\1" + bytes(11) + marshal.dumps(compile("VALUE = b'smuggled'", "dep.py", "exec"))
+    cached = f"__pycache__/dep.{sys.implementation.cache_tag}.pyc"
+    files = {
+        "dep.py": "VALUE = b'reviewed'",
+        cached: smuggled,
+        "dep/__init__.pyc": smuggled,
+        "broken.py": "print 'Python 2'",
+        "other/exits.py": "import os; os._exit(1)",
+        "other/last.py": "",
+    }
+    wheel = write_wheel(world.directory / "wheels", "dep", {**files})
+    code = (
+        "from importlib.machinery import SourceFileLoader\n"
+        "SourceFileLoader.source_to_code = None  # an import now needs bytecode\n"
+        "import dep\n"
+        "del SourceFileLoader.source_to_code\n"
+    )
+    world.publish(bundle := release("", dependencies=(locked(wheel),), code=code + source("dep.VALUE")))
+    async with world.agent():
+        assert await world.call(bundle) == b"reviewed"
+    compiled = {file.name.partition(".")[0] for file in world.folder.installed.rglob("*.pyc")}
+    assert compiled == {"dep", "exits", "last"}
+
+
+async def test_bytecode_never_exceeds_the_disk_limit(world: World) -> None:
+    files = {f"dep/m{number}.py": "VALUE = b'ok'" for number in range(40)}
+    wheel = write_wheel(world.directory / "wheels", "dep", {**files})
+    code = "import dep.m39\n" + source("dep.m39.VALUE")
+    world.publish(bundle := release("", dependencies=(locked(wheel),), code=code))
+    async with world.agent(disk_mib=2):
+        assert await world.call(bundle) == b"ok"
+    assert 0 < len(list(world.folder.installed.rglob("*.pyc"))) < len(files)
+
+
+async def test_release_finds_only_the_packages_that_hourglass_requires(world: World) -> None:
+    names = "pydantic", "yaml", "opentelemetry.sdk", "pytest", "hypothesis"
+    result = f"' '.join(filter(importlib.util.find_spec, {names})).encode()"
+    world.publish(bundle := release("", code="import importlib.util\n" + source(result)))
+    async with world.agent():
+        assert await world.call(bundle) == b"pydantic yaml opentelemetry.sdk"
 
 
 async def test_changed_environment_rechecks_every_release(world: World) -> None:

@@ -2,10 +2,17 @@
 
 import json
 import shutil
+import subprocess
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from commands import refusal, run
+from release_samples import release, source
+from wheel_samples import locked, write_wheel
+
+from hourglass.errors import ReleaseError
+from hourglass.operations.releases import rehearsal
 
 WORKFLOW = """\
 from hourglass import Context, Workflow
@@ -17,6 +24,26 @@ flow = Workflow("{name}", hosts=["{name}.example.com"], secrets=["API_KEY"])
 async def answer(ctx: Context) -> int:
     return ANSWER
 """
+
+
+@pytest.fixture(autouse=True)
+def index(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    (folder := tmp_path / "wheels").mkdir()
+    monkeypatch.setenv("PIP_INDEX_URL", str(folder))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    return folder
+
+
+def write_project(folder: Path, files: dict[str, str]) -> Path:
+    for name, text in {"hourglass.yaml": "workflows: [workflow.py]\n", **files}.items():
+        (folder / "author" / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / "author" / name).write_text(text)
+    return folder / "author"
+
+
+def requirement(*wheels: Path) -> str:
+    dependency = locked(*wheels)
+    return f"{dependency} " + " ".join(f"--hash=sha256:{sha256}" for sha256 in dependency.hashes) + "\n"
 
 
 @pytest.fixture
@@ -71,3 +98,96 @@ def test_omitted_module_is_rejected(project: Path) -> None:
 def test_output_file_may_not_change_the_next_digest(project: Path) -> None:
     assert "part of the next bundle" in refusal(run("release", "build", "--file", "first.py", cwd=project))
     assert (project / "first.py").read_text() == WORKFLOW.format(name="first")
+
+
+@pytest.mark.parametrize(
+    ("spec", "file", "helper", "format"),
+    [
+        ("desk.flow:workflow", "src/desk/flow.py", "src/desk/__init__.py", 1),
+        ("desk:workflow", "src/desk/__init__.py", "src/desk/__init__.py", 1),
+        ("desk.oracle.flow:workflow", "desk/oracle/flow.py", "desk/empty.py", 2),
+        ("workflow.py", "workflow.py", "src/desk/__init__.py", 2),
+    ],
+)
+def test_usual_layout_builds_and_loads(tmp_path: Path, spec: str, file: str, helper: str, format: int) -> None:
+    files = {
+        "hourglass.yaml": f"workflows: ['{spec}']\n",
+        helper: "",
+        str(Path(helper).with_name("prices.py")): "PRICE = b'1'\n",
+        file: "from desk.prices import PRICE\nprint('loaded')\n" + source("PRICE"),
+    }
+    built = run("release", "build", "-o", "json", cwd=write_project(tmp_path, files))
+    assert built.returncode == 0, built.stderr
+    assert "!" not in built.stderr
+    assert json.loads(built.stdout)["format"] == format
+
+
+@pytest.mark.parametrize(
+    ("top", "named"),
+    [
+        ("import pytest", "No module named 'pytest'"),
+        ("import pathlib; pathlib.Path(__file__).parent.joinpath('build/Pool.json').read_text()", "Pool.json"),
+    ],
+)
+def test_release_that_cannot_load_at_operators_does_not_build(tmp_path: Path, top: str, named: str) -> None:
+    folder = write_project(tmp_path, {"workflow.py": f"{top}\n" + source("b''"), "build/Pool.json": "[]"})
+    message = refusal(run("release", "build", cwd=folder))
+    assert "cannot load the release" in message
+    assert named in message
+
+
+async def test_system_without_a_sandbox_hides_the_same_packages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rehearsal, "_load_confined", AsyncMock(return_value=None))
+    assert await rehearsal.load_bundle(release("", code="import httpx\n" + source("b''")), None, 1) is None
+    with pytest.raises(ReleaseError, match="No module named 'pytest'"):
+        await rehearsal.load_bundle(release("", code="import pytest\n" + source("b''")), None, 1)
+
+
+def test_build_warns_about_what_handlers_lack_and_what_git_ignores(tmp_path: Path, index: Path) -> None:
+    helper = """
+from pathlib import Path
+
+def work():
+    import cloud.locked, cloud.unlocked, units, scipy
+    try:
+        import optional
+    except ImportError:
+        pass
+    return (Path(__file__).parent / "docs" / "policy.md").read_bytes()
+"""
+    files = {
+        "workflow.py": "import helper\n" + source("helper.work()"),
+        "helper.py": helper,
+        "unused.py": "import matplotlib\n",
+        "docs/policy.md": "",
+        ".gitignore": "secrets.yaml\n",
+        "secrets.yaml": "api_key: abc\n",
+        "pyproject.toml": '[project]\ndependencies = ["units", "scipy"]\n',
+        "requirements.txt": "-e .\n"
+        + requirement(write_wheel(index, "units", {"units.py": ""}))
+        + requirement(write_wheel(index, "cloud_locked", {"cloud/locked/__init__.py": ""})),
+    }
+    subprocess.run(["git", "init", "-q", folder := write_project(tmp_path, files)], check=True)
+    built = run("release", "build", cwd=folder)
+    assert built.returncode == 0, built.stderr
+    expected = (
+        "Git ignores secrets.yaml,",
+        "does not lock scipy from",
+        "names 'docs/policy.md'",
+        "imports cloud.unlocked,",
+        "imports scipy,",
+    )
+    warnings = " ".join(built.stderr.split()).split("! ")[1:]
+    for text, warning in zip(expected, warnings, strict=True):
+        assert text in warning
+
+
+def test_requirements_without_a_wheel_for_the_operators_python_get_a_warning(tmp_path: Path, index: Path) -> None:
+    files = {
+        "hourglass.yaml": "release: {python: '3.10'}\n",
+        "workflow.py": source("b''"),
+        "requirements.txt": requirement(write_wheel(index, "units", {"units.py": ""}, tag="py311-none-any")),
+    }
+    built = run("release", "build", cwd=write_project(tmp_path, files))
+    assert built.returncode == 0, built.stderr
+    assert "no wheel of units==1.0 for Python 3.10" in built.stderr

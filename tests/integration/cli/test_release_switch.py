@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import yaml
@@ -160,6 +161,8 @@ async def author_on(shared_chain: SharedChain, folder: Path) -> AsyncIterator[Au
 @pytest.fixture(autouse=True)
 def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
+    # These tests publish dozens of times, and test_release_build.py covers the trial load.
+    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
 
 
 async def test_publish_and_rollback_resume_after_every_transaction(

@@ -206,7 +206,7 @@ def test_workflow_outside_the_bundle_is_rejected() -> None:
 
 
 def test_newer_format_asks_for_an_upgrade() -> None:
-    assert rejection(archive(manifest=b'{"format":2}')).reason is Reason.BUNDLE_FORMAT_UNSUPPORTED
+    assert rejection(archive(manifest=b'{"format":3}')).reason is Reason.BUNDLE_FORMAT_UNSUPPORTED
 
 
 def mutated(rng: random.Random, data: bytes) -> bytes:

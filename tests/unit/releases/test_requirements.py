@@ -34,6 +34,18 @@ def test_lock_file_is_normalized(encoding: str, newline: str) -> None:
     )
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        *("-e .", ".", "-e .[fast]", "-e ../hourglass-workflow", "../hourglass-workflow"),
+        *(f"hourglass_workflow==1.0 --hash=sha256:{A}", "hourglass-workflow @ git+https://example.org/h.git"),
+    ],
+)
+def test_exported_project_and_hourglass_are_skipped(line: str) -> None:
+    exported = f"{line}\nsix==1.0 \\\n    --hash=sha256:{A}\n    # via rates\n"
+    assert parse_requirements(exported.encode()) == (Dependency("six", "1.0", (A,)),)
+
+
 def test_real_pip_compile_output_is_read_completely() -> None:
     data = (Path(__file__).parents[3] / "requirements" / "run.txt").read_bytes()
     dependencies = parse_requirements(data)
@@ -54,12 +66,11 @@ def test_real_pip_compile_output_is_read_completely() -> None:
         (f"six @ https://user:hunter2@example.org/six.whl --hash=sha256:{A}", "URLs"),
         ("git+https://hunter2@example.org/six.git#egg=six", "URLs"),
         ("./vendor/six", "paths"),
-        ("-e .", "editable"),
+        ("-e ../library", "editable"),
         ("-r other.txt", "option -r"),
         ("--index-url https://user:hunter2@example.org/simple", "option --index-url"),
         ("-ihttps://user:hunter2@example.org/simple", "option -i"),
         (f"six==1.0 --config-settings=a=b --hash=sha256:{A}", "option --config-settings"),
-        (f"hourglass_workflow==1.0 --hash=sha256:{A}", "the agent provides"),
         (f"First==2.0 --hash=sha256:{A}", "pinned twice"),
     ],
 )

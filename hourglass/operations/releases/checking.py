@@ -1,0 +1,178 @@
+"""Checks that operators can run a project's bundle, and that it publishes nothing by accident."""
+
+import asyncio
+import os
+import sys
+import sysconfig
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from hourglass.errors import ReleaseError
+from hourglass.operations.progress import Progress
+from hourglass.operations.project.settings import load_project
+from hourglass.operations.releases import rehearsal
+from hourglass.operations.releases.package_index import find_index
+from hourglass.releases.bundle import Bundle
+from hourglass.releases.git_ignore import ignored_by_git
+from hourglass.releases.install import list_wheels
+from hourglass.releases.lock_checks import (
+    PYPROJECT,
+    OperatorPlatform,
+    check_declared,
+    check_export,
+    check_platforms,
+)
+from hourglass.releases.lock_files import UV_LOCK, Lock
+from hourglass.releases.manifest import Dependency
+from hourglass.releases.requirements import REQUIREMENTS
+from hourglass.releases.selection import read_lock
+from hourglass.releases.source_checks import Use, candidate_paths, find_uses
+from hourglass.releases.text import escaped, quoted
+
+MAX_LISTED_FILES = 20
+
+
+async def check_bundle(
+    folder: Path, bundle: Bundle, progress: Progress, chain_id: int | None = None, *, loads: bool = True
+) -> None:
+    """Check the bundle of the project in this folder, and pass each warning to `progress`.
+
+    Args:
+        folder: The project folder.
+        bundle: The project's bundle.
+        progress: Receives the warnings.
+        chain_id: The chain whose contract addresses the workflows use. Default: as in this process.
+        loads: Install the locked wheels and load the bundle, as an operator would.
+
+    Raises:
+        ReleaseError: Operators could not install or load the bundle.
+    """
+
+    def warn(text: str) -> None:
+        progress.note(f"! {text}")
+
+    python, lock = load_project(folder).release.python, read_lock(folder)
+    uses = find_uses(bundle.files, (entry.path for entry in bundle.manifest.workflows), python)
+    for warning in (
+        *_check_ignored(folder, bundle),
+        *_check_lock(folder, lock, python),
+        *_check_paths(folder, bundle, uses.paths),
+        *(f"{use.place}: Python {python}, which operators run, cannot parse this: {use.name}." for use in uses.syntax_errors),
+    ):
+        warn(warning)
+    if not loads:
+        return
+    packages = None
+    if lock.dependencies:
+        try:
+            packages = await _install(folder, lock, python, progress)
+        except (ReleaseError, OSError) as error:
+            cause = error.detail if isinstance(error, ReleaseError) else f"{error.strerror}."
+            warn(
+                f"The locked packages cannot be installed here, so the release was not test-loaded. {cause} "
+                "PIP_INDEX_URL chooses the package index."
+            )
+            return
+    with progress.step("Loading the release as an operator would"):
+        failure = await rehearsal.load_bundle(bundle, packages, chain_id)
+    for warning in (*filter(None, [failure]), *_check_imports(uses.imports, packages)):
+        warn(warning)
+
+
+async def _install(folder: Path, lock: Lock, python: str, progress: Progress) -> Path:
+    packages = rehearsal.installation_folder(lock.dependencies)
+    # An installation shows that wheels exist for this machine. `requirements.txt` does not name those for others.
+    is_unverified = lock.file == REQUIREMENTS and not _runs_like_operators(python)
+    is_cached = await asyncio.to_thread(_touch, packages)
+    index = await asyncio.to_thread(find_index, folder) if is_unverified or not is_cached else None
+    if is_unverified and index is not None:
+        platform = OperatorPlatform(python)
+        with suppress(ReleaseError):  # the installation reports an unreachable index
+            if missing := await _without_wheel(lock.dependencies, index, platform):
+                progress.note(
+                    f"! {REQUIREMENTS} locks no wheel of {', '.join(missing)} for {platform}, which operators run. "
+                    f"Lock with `--universal --python-version {python}`, or set `release.python` in hourglass.yaml."
+                )
+    if not is_cached:
+        await progress.during("Installing the locked packages", rehearsal.install_in_cache(lock.dependencies, index))
+    return packages
+
+
+def _touch(folder: Path) -> bool:
+    """Mark a cached folder as recently used. Return False if it does not exist."""
+    with suppress(OSError):
+        os.utime(folder)
+    return folder.is_dir()
+
+
+def _runs_like_operators(python: str) -> bool:
+    return ("{}.{}".format(*sys.version_info), sysconfig.get_platform()) == (python, "linux-x86_64")
+
+
+async def _without_wheel(dependencies: Sequence[Dependency], index: str, platform: OperatorPlatform) -> list[str]:
+    return [
+        f"{dependency.name}=={dependency.version}"
+        for dependency in dependencies
+        if platform.needs(dependency.marker) and not platform.supports_any(await list_wheels(dependency, index))
+    ]
+
+
+def _check_ignored(folder: Path, bundle: Bundle) -> Iterator[str]:
+    if ignored := ignored_by_git(folder, bundle.files):
+        more = f" and {len(ignored) - MAX_LISTED_FILES} more" if len(ignored) > MAX_LISTED_FILES else ""
+        yield (
+            f"Git ignores {', '.join(ignored[:MAX_LISTED_FILES])}{more}, which the release contains. A published "
+            "release is public: add private files to `release.exclude` in hourglass.yaml, and commit the others."
+        )
+
+
+def _check_lock(folder: Path, lock: Lock, python: str) -> Iterator[str]:
+    yield from check_platforms(lock, python)
+    with suppress(OSError):
+        yield from check_declared(lock, (folder / PYPROJECT).read_bytes(), python)
+    if lock.file != UV_LOCK:
+        with suppress(ReleaseError, OSError):  # the release does not depend on this file
+            yield from check_export(lock, read_lock(folder, (UV_LOCK,)))
+
+
+def _check_paths(folder: Path, bundle: Bundle, uses: Sequence[Use]) -> Iterator[str]:
+    """Yield a warning for each file or folder that the code names, the project has, and the bundle omits."""
+    bundled = {str(step) for path in bundle.files for step in (Path(path), *Path(path).parents)}
+    reported = set()
+    for use in uses:
+        candidates = candidate_paths(use)
+        path = next((path for path in candidates if os.path.exists(folder / path)), None)
+        if path is not None and path not in reported and bundled.isdisjoint(str(Path(name)) for name in candidates):
+            reported.add(path)
+            yield (
+                f"{use.place} names {quoted(path)}, which the bundle omits. If handlers read it, add it to "
+                "`release.include` in hourglass.yaml."
+            )
+
+
+def _check_imports(uses: Sequence[Use], packages: Path | None) -> Iterator[str]:
+    reported = set()
+    for use in uses:
+        if (missing := _missing_module(use.name, packages)) and missing not in reported:
+            reported.add(missing)
+            yield (
+                f"{use.place} imports {escaped(missing)}, which is neither bundled nor locked, so operators may not "
+                "have it. Add its package with `uv add`, or its file to `release.include` in hourglass.yaml."
+            )
+
+
+def _missing_module(name: str, packages: Path | None) -> str | None:
+    """Return the first part of a dotted name that the packages lack. Several wheels can share a namespace package."""
+    parts = name.split(".")
+    if packages is None:
+        return parts[0]
+    for depth, part in enumerate(parts, start=1):
+        if any(file.suffix in (".py", ".so", ".pyd") for file in packages.glob(f"{part}.*")):
+            return None
+        packages /= part
+        if not packages.is_dir():
+            return ".".join(parts[:depth])
+        if any(packages.glob("__init__.*")):
+            return None
+    return None

@@ -1,0 +1,138 @@
+"""Installs and loads a bundle as an operator would, before anyone announces it."""
+
+import asyncio
+import hashlib
+import json
+import os
+import re
+import shutil
+import sys
+import sysconfig
+import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import hourglass
+from hourglass.common.logger import Logger
+from hourglass.errors import ConfigError, ReleaseError
+from hourglass.project.contract_addresses import CHAIN, LOCAL_CHAIN
+from hourglass.project.provided_modules import library_folders, provided_modules
+from hourglass.reasons import Reason
+from hourglass.releases.bundle import Bundle, unpack
+from hourglass.releases.install import install_dependencies
+from hourglass.releases.manifest import Dependency
+from hourglass.runtime.user_cache import cache_folder
+
+KEPT_INSTALLATIONS = 3
+"""The number of installed lock files that stay in the user's cache."""
+UNCONFINED_LOAD = Path(__file__).with_name("unconfined_load.py")
+UNCONFINED_TIMEOUT_S = 60.0
+INCOMPLETE = re.compile(r"\b(ModuleNotFound|Import|FileNotFound|Permission)Error\b")
+"""The exceptions that no setting of an operator can prevent."""
+
+log = Logger()
+
+
+def installation_folder(dependencies: Sequence[Dependency]) -> Path:
+    """Return the folder in the user's cache for these dependencies on this interpreter. It may not exist yet."""
+    key = repr((dependencies, sys.implementation.cache_tag, sysconfig.get_platform()))
+    return cache_folder() / "packages" / hashlib.sha256(key.encode()).hexdigest()[:32]
+
+
+async def install_in_cache(dependencies: Sequence[Dependency], index: str | None) -> None:
+    """Install the dependencies into their `installation_folder`. Raises ReleaseError or OSError."""
+    folder = installation_folder(dependencies)
+    try:
+        await install_dependencies(dependencies, folder, index)
+    except OSError:
+        if not folder.is_dir():  # otherwise a concurrent build was faster
+            raise
+    await asyncio.to_thread(_evict, folder.parent)
+
+
+def _evict(cache: Path) -> None:
+    with suppress(OSError):
+        for folder in sorted(cache.glob("[0-9a-f]*"), key=os.path.getmtime)[:-KEPT_INSTALLATIONS]:
+            # Renamed first, so that an interruption leaves no partial installation under a valid name.
+            folder.rename(cache / f"old-{folder.name}")
+        for folder in cache.glob("old-*"):
+            shutil.rmtree(folder)
+
+
+async def load_bundle(bundle: Bundle, packages: Path | None, chain_id: int | None) -> str | None:
+    """Load the bundle in a new process that has only its files and these packages, in the sandbox if there is one.
+
+    Returns:
+        A warning, if loading failed for a reason that can depend on the machine or on an operator's settings.
+
+    Raises:
+        ReleaseError: BUNDLE_INCOMPLETE, if a module or a file is missing or out of reach.
+    """
+    environment = {CHAIN: os.environ.get(CHAIN, str(LOCAL_CHAIN)) if chain_id is None else str(chain_id)}
+    with tempfile.TemporaryDirectory(prefix="hourglass-release-") as temporary:
+        folder = await asyncio.to_thread(Path(temporary).resolve)
+        code, packages = folder / "code", packages or folder / "packages"
+        await asyncio.to_thread(unpack, bundle, code)
+        failure = await _load_confined(bundle, code, packages, environment)
+        if failure is None:
+            failure = await _load_unconfined(bundle, code, packages, environment)
+    if not (failure := failure.replace(f"{code}{os.sep}", "").replace(f"{packages}{os.sep}", "")):
+        return None
+    if INCOMPLETE.search(failure):
+        raise ReleaseError(
+            Reason.BUNDLE_INCOMPLETE,
+            f"Operators have only the bundled files and the locked packages, and cannot load the release: {failure}",
+        )
+    return f"The release does not load with an operator's default settings: {failure}"
+
+
+async def _load_confined(bundle: Bundle, code: Path, packages: Path, environment: dict[str, str]) -> str | None:
+    """Return the failure, which is empty if the bundle loads. Return None if the sandbox cannot be used."""
+    if sys.platform != "linux":
+        return None
+    try:
+        from agent.releases.loading import load_release
+        from agent.sandbox.quota import Quota
+    except ImportError:  # a program that publishes has its own module named `agent`
+        return None
+    # The agent's modules use structlog directly. A first line applies the command's logging settings to them.
+    log.debug("loading a release in the sandbox")
+    try:
+        try:
+            async with load_release(bundle.digest, bundle.manifest, code, packages, environment, Quota()):
+                return ""
+        except ExceptionGroup as group:
+            raise group.exceptions[0] from None
+    except ConfigError as error:
+        return None if error.reason is Reason.SANDBOX_UNAVAILABLE else error.detail
+
+
+async def _load_unconfined(bundle: Bundle, code: Path, packages: Path, environment: dict[str, str]) -> str:
+    options = {
+        "specs": bundle.manifest.specs(code),
+        "packages": str(packages),
+        "libraries": list(map(str, library_folders())),
+        "hourglass": str(Path(hourglass.__file__).parents[1]),
+        "provided": provided_modules(),
+    }
+    loader = {name: os.environ[name] for name in ("LD_LIBRARY_PATH", "SYSTEMROOT") if name in os.environ}
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-I", "-S", "-B", str(UNCONFINED_LOAD), json.dumps(options)),
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.DEVNULL,
+        stderr=asyncio.subprocess.PIPE,
+        env=loader | environment,
+        cwd=code,
+    )
+    try:
+        _, output = await asyncio.wait_for(process.communicate(), UNCONFINED_TIMEOUT_S)
+    except TimeoutError:
+        return f"It was not loaded within {UNCONFINED_TIMEOUT_S:.0f} s."
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()
+        await process.wait()
+    if process.returncode == 0:
+        return ""
+    return output.decode(errors="replace").strip().rpartition("\n")[2] or "The process exited while loading."

@@ -1,0 +1,206 @@
+"""Reads `uv.lock` and `pylock.toml` into manifest entries. Nothing is resolved, so a lock file always gives the same
+entries.
+"""
+
+import tomllib
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import unquote
+
+from packaging.markers import Marker
+from packaging.specifiers import SpecifierSet
+from packaging.utils import canonicalize_name
+from packaging.version import Version
+
+from hourglass.errors import ReleaseError
+from hourglass.reasons import Reason
+from hourglass.releases.limits import MAX_MARKER_LENGTH
+from hourglass.releases.manifest import Dependency
+from hourglass.releases.requirements import OWN_PACKAGE, REQUIREMENTS, parse_requirements
+from hourglass.releases.text import quoted
+from hourglass.secrets.files import decode_text
+
+UV_LOCK, PYLOCK = "uv.lock", "pylock.toml"
+LOCK_FILES = (REQUIREMENTS, PYLOCK, UV_LOCK)
+"""The lock files that a project may have. The first that exists is used."""
+MAX_ALTERNATIVES = 64
+"""The maximum number of different conditions under which `uv.lock` may need one package."""
+
+Table = Mapping[str, Any]
+Condition = frozenset[str]
+"""Environment markers that must all hold."""
+
+
+@dataclass(frozen=True, slots=True)
+class Lock:
+    """The content of a lock file. `requirements.txt` has only dependencies."""
+
+    file: str = ""
+    dependencies: tuple[Dependency, ...] = ()
+    requires_python: str = ""
+    """The Python versions for which the dependencies were resolved."""
+    wheels: Mapping[str, str] = field(default_factory=dict)
+    """The file name of each wheel, by its SHA-256."""
+    indexes: tuple[str, ...] = ()
+    """The index of each package that names one."""
+
+
+def parse_lock(file: str, data: bytes) -> Lock:
+    """Parse one of the LOCK_FILES. Raises ReleaseError(REQUIREMENTS_NOT_LOCKED)."""
+    if file == REQUIREMENTS:
+        return Lock(file, parse_requirements(data))
+    parse: Callable[[Table], Lock] = _parse_uv_lock if file == UV_LOCK else _parse_pylock
+    try:
+        return parse(tomllib.loads(decode_text(data)))
+    except ReleaseError as error:
+        raise _not_locked(f"{file}: {error.detail}") from None
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
+        raise _not_locked(f"{file} is not a valid lock file ({type(error).__name__}).") from None
+
+
+def _parse_uv_lock(lock: Table) -> Lock:
+    if lock["version"] != 1:
+        raise _not_locked(f"version {quoted(lock['version'])} is not supported. Export it with `uv export`.")
+    packages = lock.get("package", [])
+    needed = []
+    for number, conditions in _conditions(packages).items():
+        package = packages[number]
+        if "registry" not in package["source"]:
+            raise _not_from_an_index(package["name"])
+        hashes = [
+            (wheel.get("filename") or _file_name(wheel), wheel.get("hash", "").removeprefix("sha256:"))
+            for wheel in package.get("wheels", ())
+        ]
+        needed.append((package, _marker(package["name"], conditions), hashes))
+    indexes = (package["source"].get("registry") for package in packages)
+    return _lock(UV_LOCK, lock, needed, indexes)
+
+
+def _conditions(packages: list[Table]) -> dict[int, set[Condition]]:
+    """Follow the project's dependencies, without its groups and extras. Return the alternative conditions under which
+    each package is needed, by the package's position.
+    """
+    roots = [
+        package
+        for package in packages
+        if "." in (package["source"].get("editable"), package["source"].get("virtual"))
+    ]
+    if not roots and packages:
+        raise _not_locked("the folder is a workspace, not a project. Export one member with `uv export`.")
+    reached: dict[tuple[int, str], set[Condition]] = {}
+    pending = [(edge, Condition()) for root in roots for edge in root.get("dependencies", ())]
+    while pending:
+        edge, condition = pending.pop(0)
+        if edge["name"] == OWN_PACKAGE:
+            continue
+        condition |= {edge["marker"]} if "marker" in edge else set()
+        number = _target(packages, edge)
+        package = packages[number]
+        for extra in ("", *edge.get("extra", ())):
+            known = reached.setdefault((number, extra), set())
+            if any(other <= condition for other in known):
+                continue
+            known -= {other for other in known if condition < other}
+            known.add(condition)
+            if len(known) > MAX_ALTERNATIVES:
+                raise _too_complex(package["name"])
+            edges = package.get("optional-dependencies", {}).get(extra) if extra else package.get("dependencies")
+            pending += [(following, condition) for following in edges or ()]
+    return {
+        number: conditions
+        for (number, extra), conditions in reached.items()
+        if not extra and packages[number] not in roots
+    }
+
+
+def _target(packages: list[Table], edge: Table) -> int:
+    """Return the position of the package that an edge names. It has a version and source only if the name is ambiguous."""
+    keys = [key for key in ("name", "version", "source") if key in edge]
+    (number,) = (
+        number for number, package in enumerate(packages) if all(package.get(key) == edge[key] for key in keys)
+    )
+    return number
+
+
+def _marker(name: str, conditions: set[Condition]) -> str:
+    terms = sorted(
+        " and ".join(f"({part})" if " or " in part and len(condition) > 1 else part for part in sorted(condition))
+        for condition in conditions
+    )
+    if len(marker := " or ".join(terms)) > MAX_MARKER_LENGTH:
+        raise _too_complex(name)
+    return marker
+
+
+def _parse_pylock(lock: Table) -> Lock:
+    if Version(lock["lock-version"]).major != 1:
+        raise _not_locked(f"version {quoted(lock['lock-version'])} is not supported.")
+    packages = lock.get("packages", [])
+    return _lock(PYLOCK, lock, _pylock_entries(packages), (package.get("index") for package in packages))
+
+
+def _pylock_entries(packages: list[Table]) -> Iterator[tuple[Table, str, list[tuple[str, str]]]]:
+    for package in packages:
+        if package["name"] == OWN_PACKAGE or package.get("directory", {}).get("path") in (".", "./", ""):
+            continue
+        if package.keys() & {"vcs", "directory", "archive"}:
+            raise _not_from_an_index(package["name"])
+        marker = package.get("marker", "")
+        if "dependency_groups" in marker or "extras" in marker:
+            raise _not_locked(
+                f"the marker of {quoted(package['name'])} selects groups or extras. Export only the packages that "
+                "handlers need."
+            )
+        wheels = package.get("wheels", ())
+        hashes = [(wheel.get("name") or _file_name(wheel), wheel["hashes"].get("sha256", "")) for wheel in wheels]
+        yield package, marker, hashes
+
+
+def _lock(
+    file: str,
+    lock: Table,
+    needed: Iterable[tuple[Table, str, list[tuple[str, str]]]],
+    indexes: Iterable[str | None],
+) -> Lock:
+    dependencies, wheels = [], dict[str, str]()
+    for package, marker, files in needed:
+        hashed = {sha256.lower(): name for name, sha256 in files if sha256}
+        # A package without wheels may be meant for another platform. Its source archive's hash keeps the entry valid.
+        source = package.get("sdist", {})
+        source_hash = source.get("hash", "").removeprefix("sha256:") or source.get("hashes", {}).get("sha256")
+        hashes = tuple(sorted(hashed)) or ((source_hash,) if source_hash else ())
+        if not hashes:
+            raise _not_locked(
+                f"{quoted(package['name'])} has no SHA-256 hashes. Lock it from an index that lists them."
+            )
+        if marker:
+            Marker(marker)
+        name, version = canonicalize_name(package["name"]), str(Version(package["version"]))
+        dependencies.append(Dependency(name, version, hashes, marker))
+        wheels |= hashed
+    dependencies.sort(key=lambda dependency: (dependency.name, dependency.marker))
+    requires_python = str(SpecifierSet(lock.get("requires-python", "")))
+    return Lock(file, tuple(dependencies), requires_python, wheels, tuple(map(str, filter(None, indexes))))
+
+
+def _file_name(wheel: Table) -> str:
+    return unquote((wheel.get("url") or wheel["path"]).partition("?")[0].rpartition("/")[2])
+
+
+def _not_from_an_index(name: str) -> ReleaseError:
+    return _not_locked(
+        f"{quoted(name)} comes from a URL, a repository or a path. Publish its wheel to a package index, or move its "
+        "code into the project's src folder."
+    )
+
+
+def _too_complex(name: str) -> ReleaseError:
+    return _not_locked(
+        f"the conditions under which {quoted(name)} is needed are too many for a release. Let uv simplify them: "
+        "`uv export --no-dev -o requirements.txt`."
+    )
+
+
+def _not_locked(detail: str) -> ReleaseError:
+    return ReleaseError(Reason.REQUIREMENTS_NOT_LOCKED, detail)

@@ -1,0 +1,137 @@
+"""Reading and checking `uv.lock` and `pylock.toml`."""
+
+from pathlib import Path
+
+import pytest
+
+from hourglass.errors import ReleaseError
+from hourglass.operations.releases.package_index import VARIABLES, find_index
+from hourglass.reasons import Reason
+from hourglass.releases.git_ignore import ignored_by_git
+from hourglass.releases.lock_checks import check_export, check_platforms
+from hourglass.releases.lock_files import PYLOCK, UV_LOCK, parse_lock
+from hourglass.releases.manifest import Dependency
+from hourglass.releases.selection import read_lock
+
+INDEX, A = "https://index.example/simple", "a" * 64
+OLD, NEW = "python_full_version < '3.12'", "python_full_version >= '3.12'"
+
+
+def package(name: str, version: str = "1.0", more: str = "", tag: str = "py3-none-any") -> str:
+    return f"""
+[[package]]
+name = "{name}"
+version = "{version}"
+source = {{ registry = "{INDEX}" }}
+wheels = [{{ url = "https://index.example/{name}-{version}-{tag}.whl", hash = "sha256:{A}" }}]
+{more}
+"""
+
+
+def uv_lock(edges: str, *packages: str, python: str = ">=3.11") -> bytes:
+    return f"""
+version = 1
+requires-python = "{python}"
+[[package]]
+name = "desk"
+version = "0.1.0"
+source = {{ editable = "." }}
+dependencies = [{edges}]
+dev-dependencies = {{ dev = [{{ name = "pytest" }}] }}
+{"".join(packages)}""".encode()
+
+
+def test_uv_lock_gives_what_the_project_needs_with_its_markers() -> None:
+    frames = f"""
+dependencies = [
+    {{ name = "arrays", version = "1.0", marker = "{OLD}" }},
+    {{ name = "arrays", version = "2.0", marker = "{NEW}" }},
+]
+optional-dependencies = {{ fast = [{{ name = "jit" }}], plot = [{{ name = "charts" }}] }}
+"""
+    either = "os_name == 'nt' or os_name == 'java'"
+    data = uv_lock(
+        '{ name = "frames", extra = ["fast"] }, { name = "hourglass-workflow" }',
+        package("frames", more=frames),
+        package("arrays", "1.0", f'dependencies = [{{ name = "colors", marker = "{either}" }}]'),
+        package("arrays", "2.0"),
+        package("jit", more='dependencies = [{ name = "frames" }]'),
+        package("hourglass-workflow", more='dependencies = [{ name = "pytest" }]'),
+        *map(package, ("charts", "colors", "pytest")),
+    )
+    assert list(map(str, parse_lock(UV_LOCK, data).dependencies)) == [
+        f"arrays==1.0 ; {OLD}",
+        f"arrays==2.0 ; {NEW}",
+        f"colors==1.0 ; ({either}) and {OLD}",
+        "frames==1.0",
+        "jit==1.0",
+    ]
+
+
+def test_pylock_gives_every_package_but_the_project() -> None:
+    data = f"""
+lock-version = "1.0"
+[[packages]]
+name = "desk"
+directory = {{ path = ".", editable = true }}
+[[packages]]
+name = "units"
+version = "1.0"
+marker = "{OLD}"
+wheels = [{{ url = "https://index.example/units-1.0-py3-none-any.whl", hashes = {{ sha256 = "{A}" }} }}]
+"""
+    assert parse_lock(PYLOCK, data.encode()).dependencies == (Dependency("units", "1.0", (A,), OLD),)
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        b"[",
+        b"version = 2",
+        uv_lock('{ name = "missing" }'),
+        uv_lock('{ name = "units" }', package("units").replace("registry", "git")),
+        uv_lock('{ name = "units" }', package("units").replace(f"sha256:{A}", "")),
+    ],
+)
+def test_unusable_uv_lock_is_rejected_without_its_urls(data: bytes) -> None:
+    with pytest.raises(ReleaseError) as caught:
+        parse_lock(UV_LOCK, data)
+    assert caught.value.reason is Reason.REQUIREMENTS_NOT_LOCKED
+    assert "index.example" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("python", "tag", "reason"),
+    [
+        (">=3.13", "py3-none-any", Reason.REQUIREMENTS_NOT_LOCKED),
+        (">=3.11", "cp313-cp313-manylinux_2_28_x86_64", Reason.WHEEL_UNAVAILABLE),
+    ],
+)
+def test_lock_for_a_later_python_needs_operators_that_run_it(python: str, tag: str, reason: Reason) -> None:
+    lock = parse_lock(UV_LOCK, uv_lock('{ name = "units" }', package("units", tag=tag), python=python))
+    with pytest.raises(ReleaseError) as caught:
+        list(check_platforms(lock, "3.11"))
+    assert caught.value.reason is reason
+    assert ["arm64" in warning for warning in check_platforms(lock, "3.13")] == [True] * ("x86" in tag)
+
+
+def test_requirements_take_precedence_and_uv_lock_names_the_index(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in VARIABLES:
+        monkeypatch.delenv(name, raising=False)
+    assert find_index(tmp_path) is None
+    (tmp_path / UV_LOCK).write_bytes(uv_lock('{ name = "units" }', package("units", "2.0")))
+    (tmp_path / "requirements.txt").write_text(f"units==1.0 --hash=sha256:{A}")
+    assert read_lock(tmp_path).dependencies == (Dependency("units", "1.0", (A,)),)
+    (warning,) = check_export(read_lock(tmp_path), read_lock(tmp_path, (UV_LOCK,)))
+    assert "units==2.0" in warning
+    assert find_index(tmp_path) == INDEX
+    monkeypatch.setenv("UV_DEFAULT_INDEX", "own=https://own.example/simple")
+    assert find_index(tmp_path) == "https://own.example/simple"
+
+
+def test_gitignore_counts_before_the_repository_exists(tmp_path: Path) -> None:
+    (tmp_path / ".gitignore").write_text("# private\n*.yaml\n!hourglass.yaml\ndumps/\n")
+    paths = ["dumps/a.csv", "hourglass.yaml", "local.yaml", "workflow.py"]
+    assert ignored_by_git(tmp_path, paths) == ["dumps/a.csv", "local.yaml"]
