@@ -15,6 +15,7 @@ def write_wheel(
     version: str = "1.0",
     tag: str = "py3-none-any",
     compression: int = zipfile.ZIP_DEFLATED,
+    requires: tuple[str, ...] = (),
 ) -> Path:
     """Write a wheel with these files and minimal metadata."""
     folder.mkdir(parents=True, exist_ok=True)
@@ -22,7 +23,10 @@ def write_wheel(
     with zipfile.ZipFile(wheel, "w", compression) as archive:
         for path, content in files.items():
             archive.writestr(path, content)
-        archive.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
+        metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
+        archive.writestr(
+            f"{info}/METADATA", metadata + "".join(f"Requires-Dist: {other}\n" for other in requires)
+        )
         archive.writestr(f"{info}/WHEEL", f"Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: {tag}\n")
         archive.writestr(f"{info}/RECORD", "")
     return wheel

@@ -30,6 +30,7 @@ UNCONFINED_LOAD = Path(__file__).with_name("unconfined_load.py")
 UNCONFINED_TIMEOUT_S = 60.0
 INCOMPLETE = re.compile(r"\b(ModuleNotFound|Import|FileNotFound|Permission)Error\b")
 """The exceptions that no setting of an operator can prevent."""
+MISSING_MODULE = re.compile(r"ModuleNotFoundError: No module named ('[\w.]+')")
 
 log = Logger()
 
@@ -80,6 +81,8 @@ async def load_bundle(bundle: Bundle, packages: Path | None, chain_id: int | Non
     if not (failure := failure.replace(f"{code}{os.sep}", "").replace(f"{packages}{os.sep}", "")):
         return None
     if INCOMPLETE.search(failure):
+        # The author has the module installed, so Python's own message would mislead.
+        failure = MISSING_MODULE.sub(r"the module \1 is neither bundled nor locked", failure)
         raise ReleaseError(
             Reason.BUNDLE_INCOMPLETE,
             f"Operators have only the bundled files and the locked packages, and cannot load the release: {failure}",

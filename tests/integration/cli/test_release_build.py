@@ -109,7 +109,9 @@ def test_output_file_may_not_change_the_next_digest(project: Path) -> None:
         ("workflow.py", "workflow.py", "src/desk/__init__.py", 2),
     ],
 )
-def test_usual_layout_builds_and_loads(tmp_path: Path, spec: str, file: str, helper: str, format: int) -> None:
+def test_usual_layout_builds_and_loads(
+    tmp_path: Path, spec: str, file: str, helper: str, format: int
+) -> None:
     files = {
         "hourglass.yaml": f"workflows: ['{spec}']\n",
         helper: "",
@@ -125,8 +127,11 @@ def test_usual_layout_builds_and_loads(tmp_path: Path, spec: str, file: str, hel
 @pytest.mark.parametrize(
     ("top", "named"),
     [
-        ("import pytest", "No module named 'pytest'"),
-        ("import pathlib; pathlib.Path(__file__).parent.joinpath('build/Pool.json').read_text()", "Pool.json"),
+        ("import pytest", "'pytest' is neither bundled nor locked"),
+        (
+            "import pathlib; pathlib.Path(__file__).parent.joinpath('build/Pool.json').read_text()",
+            "Pool.json",
+        ),
     ],
 )
 def test_release_that_cannot_load_at_operators_does_not_build(tmp_path: Path, top: str, named: str) -> None:
@@ -139,7 +144,7 @@ def test_release_that_cannot_load_at_operators_does_not_build(tmp_path: Path, to
 async def test_system_without_a_sandbox_hides_the_same_packages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rehearsal, "_load_confined", AsyncMock(return_value=None))
     assert await rehearsal.load_bundle(release("", code="import httpx\n" + source("b''")), None, 1) is None
-    with pytest.raises(ReleaseError, match="No module named 'pytest'"):
+    with pytest.raises(ReleaseError, match="'pytest' is neither bundled nor locked"):
         await rehearsal.load_bundle(release("", code="import pytest\n" + source("b''")), None, 1)
 
 
@@ -182,7 +187,9 @@ def work():
         assert text in warning
 
 
-def test_requirements_without_a_wheel_for_the_operators_python_get_a_warning(tmp_path: Path, index: Path) -> None:
+def test_requirements_without_a_wheel_for_the_operators_python_get_a_warning(
+    tmp_path: Path, index: Path
+) -> None:
     files = {
         "hourglass.yaml": "release: {python: '3.10'}\n",
         "workflow.py": source("b''"),
