@@ -25,6 +25,7 @@ from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
+from hourglass.secrets.host_paths import hide_paths
 from hourglass.secrets.redaction import ConfinedText, redact_for_publication
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_at, round_leader
 from hourglass.workflow.definition import PhaseDefinition
@@ -51,6 +52,7 @@ from hourglass.workflow.speculation import (
     format_round,
 )
 from hourglass.workflow.tick_clock import TOLERANCE_S
+from messages.fields import MAX_FRAMES_CHARACTERS
 from messages.types import (
     PhaseRequest,
     Proposal,
@@ -119,6 +121,8 @@ class Rejection:
     """True if a release runs the phase."""
     omitted: tuple[CertifiedTick, ...] | None = field(default=None, compare=False)
     """The certified ticks that a proposed series lacks."""
+    frames: str = field(default="", compare=False)
+    """The frames of the author's code, if it raised an exception."""
 
     def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
@@ -126,12 +130,15 @@ class Rejection:
         if self.is_about_release and not isinstance(detail, ConfinedText):
             # A search for secrets would confirm the author's guesses, so a detail that may hold one is withheld.
             detail = ConfinedText(detail if self.reason in PUBLIC_DETAIL_REASONS else "")
-        detail = redact_for_publication(detail)
+        detail = hide_paths(redact_for_publication(detail))
         if len(detail) > MAX_DETAIL_LENGTH:
             detail = (
                 f"{detail[: MAX_DETAIL_LENGTH - DETAIL_TAIL_LENGTH - 3]} … {detail[-DETAIL_TAIL_LENGTH:]}"
             )
-        return Refusal(slot, operator_set, operator, self.reason.code, detail, self.omitted)
+        frames = None
+        if self.frames and (isinstance(self.frames, ConfinedText) or not self.is_about_release):
+            frames = hide_paths(redact_for_publication(self.frames))[:MAX_FRAMES_CHARACTERS]
+        return Refusal(slot, operator_set, operator, self.reason.code, detail, self.omitted, frames)
 
 
 @dataclass(frozen=True, slots=True)

@@ -242,7 +242,9 @@ class NodeIO:
             outcome = await evaluate_condition(
                 code, chain, self.connections.handlers, self.identity, self._search_cache
             )
-        except (HandlerError, ChainError) as error:
+        except HandlerError as error:
+            return Rejection(error.reason, error.detail, error.advice, frames=error.frames)
+        except ChainError as error:
             return Rejection(error.reason, error.detail, error.advice)
         if isinstance(outcome, Rejection) and snapshot.release is not None:
             return replace(outcome, is_about_release=True)
@@ -292,7 +294,9 @@ class NodeIO:
                 return await self.connections.handlers.run(
                     Invocation(request, snapshot, identity.operator, point, met.awaited, count)
                 )
-        except (HandlerError, ChainError) as error:
+        except HandlerError as error:
+            return Rejection(error.reason, error.detail, frames=error.frames)
+        except ChainError as error:
             return Rejection(error.reason, error.detail)
 
     @timed_step("reduce")
@@ -301,7 +305,7 @@ class NodeIO:
         try:
             return await self.connections.handlers.reduce(proposal, snapshot)
         except HandlerError as error:
-            return Rejection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail, frames=error.frames)
 
     @timed_step("ticks")
     async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:

@@ -520,6 +520,7 @@ def _response_size(response: ResponseEvent) -> int:
             return (
                 RESPONSE_OVERHEAD_BYTES
                 + len(message.detail)
+                + len(message.frames or "")
                 + sum(tick.size for tick in message.omitted or ())
             )
 

@@ -238,6 +238,7 @@ async def attempt_details(drivers: Iterable[SessionDriver]) -> AsyncIterator[dic
         details = driver.diagnostics.annotate(attempt_status) | {
             "journey": driver.steps.seconds_per_step(),
             "answers": driver.answers.to_json(driver.steps.at.get(Step.OPENED, 0.0)),
+            "tracebacks": list(driver.answers.tracebacks.values()),
             "opened_at": clock + driver.steps.at.get(Step.OPENED, 0.0),
             "opened_by": driver.opened_by,
             "open_s": driver.open_duration_s,

@@ -106,6 +106,9 @@ class WebhookError(HourglassError, ConnectionError):
 class HandlerError(HourglassError, RuntimeError):
     """Raised when a handler raises an exception, times out, crashes or returns an invalid value."""
 
+    frames = ""
+    """The frames of the author's code in which the exception was raised, one on each line. May be empty."""
+
 
 class ExecutionError(HourglassError, RuntimeError):
     """Raised when an execution failed or was cancelled. `detail` is the explanation that `hourglass why` prints."""

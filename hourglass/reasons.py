@@ -254,7 +254,7 @@ class Reason(Enum):
 "The reducer raised an exception, for example because values are out of range, of the wrong type, or "
             "disagree."
 ),
-        "See the agent's log for the traceback, and test the reducer with the recorded observations.",
+        "Read the traceback in `hourglass why EXECUTION`, and test the reducer with the recorded observations.",
     )
     OUTSIDE_TOLERANCE = (
         "outside_tolerance", Fault.AUTHOR,
@@ -598,7 +598,7 @@ class Reason(Enum):
         "handler_failed", Fault.AUTHOR,
         "The handler raised an exception.",
         "The workflow's code has a bug, or a data source that it reads was unavailable.",
-        "See the agent's log for the traceback.",
+        "Fix the code at the traceback's last line. `hourglass why EXECUTION` and the agent's log show it.",
     )
     HANDLER_TIMED_OUT = (
         "handler_timed_out", Fault.AUTHOR,

@@ -37,6 +37,8 @@ MAX_OPERATORS = 1_024
 """The maximum number of operators in an operator set that certificates support."""
 MAX_DETAIL_CHARACTERS = 256
 """The maximum length of a refusal's detail. Longer explanations belong in the operator's own log."""
+MAX_FRAMES_CHARACTERS = 1_024
+"""The maximum length of the stack frames in a refusal."""
 MAX_CODE_CHARACTERS = 64
 MAX_SPECULATIVE_CERTIFICATES = 16
 """The maximum number of unmined certificates in a speculative request. One transaction can submit this many."""

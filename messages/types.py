@@ -181,3 +181,5 @@ class Refusal:
     detail: str
     omitted: tuple[CertifiedTick, ...] | None = None
     """The certified ticks that a proposed series lacks. The field is present only with the code `tick_left_out`."""
+    frames: str | None = None
+    """The file, line and function of each frame of the author's code, one on each line, if that code raised."""

@@ -25,6 +25,7 @@ from messages.fields import (
     KEYED_VALUES,
     MAX_CODE_CHARACTERS,
     MAX_DETAIL_CHARACTERS,
+    MAX_FRAMES_CHARACTERS,
     MAX_OPERATORS,
     MSGPACK_UINT,
     OBSERVATION_SLOT,
@@ -178,6 +179,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "reason_code": text_codec(MAX_CODE_CHARACTERS),
             "detail": text_codec(MAX_DETAIL_CHARACTERS),
             "omitted": optional_codec(list_codec(CERTIFIED_TICK, MAX_TICKS)),
+            "frames": optional_codec(text_codec(MAX_FRAMES_CHARACTERS)),
         },
     ),
 }

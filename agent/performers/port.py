@@ -71,6 +71,8 @@ class Reduction:
     phase: PhaseDefinition
     observations: Sequence[tuple[bytes, StakeWeight]]
     """Each encoded observation, with its operator's stake weight."""
+    execution_id: ExecutionId | None = field(default=None, compare=False)
+    """The execution, for the log."""
 
 
 class Performer(Protocol):

@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
+from pathlib import Path
 from typing import Any
 
 import structlog
@@ -27,6 +28,7 @@ from agent.performers.python_messages import (
     Hello,
     LoadedWorkflow,
     ProtocolError,
+    Response,
     parse_hello,
     permitted_reason,
 )
@@ -34,11 +36,18 @@ from agent.performers.python_process import PythonProcess, start_process
 from agent.performers.source_files import hash_sources
 from agent.sandbox.confinement import Confinement, require_confined
 from agent.sandbox.metering import metered
-from agent.sandbox.output import escape
+from agent.sandbox.output import BYTES_PER_TOKEN, escape
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ChainError, ConfigError, DefinitionError, HandlerError
+from hourglass.project.tracebacks import (
+    MAX_FRAMES,
+    MAX_FRAMES_CHARACTERS,
+    MAX_TRACEBACK_CHARACTERS,
+    library_folders,
+)
 from hourglass.reasons import Reason
 from hourglass.runtime.timeouts import SharedTimeouts
+from hourglass.secrets.host_paths import make_relative
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import ConfinedText, redact, shorten_untrusted, truncate
 from hourglass.workflow.chain_reads import (
@@ -229,6 +238,7 @@ class PythonPerformer:
         """Run the phase's reducer."""
         request: dict[str, Any] = {
             "phase": reduction.phase_index,
+            "execution": reduction.execution_id,
             "observations": [(value, str(weight)) for value, weight in reduction.observations],
         }
         return _require_bytes(
@@ -337,7 +347,49 @@ class PythonPerformer:
             return response.value
         permitted = HANDLER_REASONS | calls.reasons | ({Reason.NOT_AHEAD} if request.get("ahead") else set())
         reason = permitted_reason(response.reason, permitted, Reason.HANDLER_FAILED)
-        raise HandlerError(reason, self._error_text(await self._shortened(response.detail)))
+        detail = self._error_text(await self._shortened(response.detail))
+        failure = HandlerError(reason, self._with_relative_paths(detail))
+        if response.frames:
+            frames = await self._multiline_text(response.frames, MAX_FRAMES_CHARACTERS)
+            failure.frames = self._with_relative_paths("\n".join(frames.split("\n")[-MAX_FRAMES:]))
+        if response.traceback:
+            await self._log_traceback(request, response, failure)
+        raise failure
+
+    async def _log_traceback(self, request: Mapping[str, Any], response: Response, error: HandlerError) -> None:
+        """Log an exception as one record. Confined code pays for it as for its output."""
+        if self.confinement is not None:
+            if (budget := self.confinement.quota.log_lines).debt_s:
+                return
+            size = len(error.detail) + min(len(response.traceback), MAX_TRACEBACK_CHARACTERS)
+            budget.spend(1 + size / BYTES_PER_TOKEN)
+        log.warning(
+            "handler",
+            line=error.detail,
+            traceback=await self._multiline_text(response.traceback, MAX_TRACEBACK_CHARACTERS),
+            execution=(request["execution"] or b"").hex(),
+            phase=request["phase"],
+            **({} if self.release is None else {"release": f"0x{self.release.hex()}"}),
+        )
+
+    async def _multiline_text(self, text: str, limit: int) -> str:
+        """Redact, truncate and escape the worker's text, and keep its line breaks."""
+        known = KNOWN
+        if self.release is not None:
+            known = KnownSecrets() if self.egress is None else self.egress.known
+        if known.budget is not None:
+            text = await shorten_untrusted(text, limit, known, known.budget)
+        return "\n".join(map(escape, truncate(text, limit, known).split("\n")))[:limit]
+
+    def _with_relative_paths(self, text: str) -> str:
+        """Remove the folders of the code and its libraries from a text that has been redacted."""
+        folders = [Path(spec).parent for spec in self.specs if Path(spec).is_absolute()]
+        if (confinement := self.confinement) is not None:
+            folders = [confinement.directory] if self.release and confinement.directory else folders
+            folders += confinement.import_paths
+        paths = [str(form) for folder in folders for form in (folder.absolute(), folder.resolve())]
+        text = make_relative(text, [*paths, *library_folders()])
+        return text if self.release is None else ConfinedText(text)
 
     async def _shortened(self, detail: str) -> str:
         """Cut a release's long error in steps, so that the later searches of it are short."""
@@ -472,7 +524,10 @@ class PythonPerformer:
             worker.kill_for_violation(f"The process sent {error}.")
         # Report a crash rather than a code error, because a retry may succeed, for example on a host that just booted.
         detail = worker.kill_reason or f"{failure_text}."
-        raise ConfigError(worker.failure_reason, f"{', '.join(self.specs) or 'Test worker'}: {detail}")
+        detail = f"{', '.join(self.specs) or 'Test worker'}: {detail}"
+        raise ConfigError(
+            worker.failure_reason, detail if self.release is None else self._with_relative_paths(detail)
+        )
 
     def _adopt(self, hello: Hello, own_sources: dict[str, str] | None) -> None:
         """Record the workflows that a new worker has loaded. Raises ConfigError if loading failed."""
@@ -484,7 +539,7 @@ class PythonPerformer:
             reason = permitted_reason(hello.reason, permitted, Reason.CODE_DOES_NOT_LOAD)
             where = "" if hello.failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
             detail = f"{where}{self._error_text(hello.failed)}."
-            raise ConfigError(reason, detail if self.release is None else ConfinedText(detail))
+            raise ConfigError(reason, detail if self.release is None else self._with_relative_paths(detail))
         task_handlers = [
             index
             for index, workflow in enumerate(hello.loaded)

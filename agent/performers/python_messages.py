@@ -176,6 +176,9 @@ class Response:
     value: bytes | list[bytes] | None = None
     reason: str | None = None
     detail: str = ""
+    frames: str = ""
+    """The frames of the author's code, if it raised an exception."""
+    traceback: str = ""
 
 
 def parse_message(message: Message) -> Call | Response:
@@ -188,6 +191,14 @@ def parse_message(message: Message) -> Call | Response:
                 return Response(request, items)
         case {"id": int(request), "reason": str(reason), "detail": str(detail)} if len(message) == 3:
             return Response(request, None, reason, detail)
+        case {
+            "id": int(request),
+            "reason": str(reason),
+            "detail": str(detail),
+            "frames": str(frames),
+            "traceback": str(traceback),
+        } if len(message) == 5:
+            return Response(request, None, reason, detail, frames, traceback)
         case {"id": int(request), "call": int(number), "service": str(service), "arguments": arguments}:
             if len(message) == 4:
                 return Call(request, number, service, arguments)

@@ -9,6 +9,7 @@ import asyncio
 import faulthandler
 import io
 import json
+import logging
 import os
 import select
 import signal
@@ -39,6 +40,7 @@ from hourglass.project.handler_sources import (
 )
 from hourglass.project.provided_modules import hide_other_modules
 from hourglass.project.shadowed_modules import ShadowGuard
+from hourglass.project.tracebacks import first_leaf, format_frames, format_traceback, own_frames
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Reason
 from hourglass.workflow.authored_phase import ConditionCache, Phase, call_when_function
@@ -87,6 +89,8 @@ worker that exceeds them.
 CANCEL_AGAIN_S = 2.0
 """Interval at which a handler is cancelled again until it ends. Cleanup code rarely takes longer."""
 CONDITION_CACHE = ConditionCache()
+LIBRARIES: list[str] = []
+"""The folders of a release's installed packages, whose frames are not the author's."""
 Message = dict[str, Any]
 CallAgent = Callable[[str, Any], Awaitable[Message]]
 """Calls one of the agent's services by name, with msgpack arguments. A failed call's answer has `reason` and `detail`.
@@ -154,22 +158,21 @@ def _as_handler_error(code: Any) -> Iterator[None]:
             raise  # the worker cancelled this task; the error did not originate in the handler
         if isinstance(error, ChainReadError | HttpRefusedError):
             raise
-        _print_traceback()
-        raise HandlerError(Reason.HANDLER_FAILED, _format_error(error, code)) from error
+        raise _code_error(Reason.HANDLER_FAILED, error, code) from error
 
 
-def _print_traceback() -> None:
-    # stderr may be closed: handler code that replaces the stream can easily close the original.
-    with suppress(OSError, ValueError):
-        traceback.print_exc()
+class CodeError(HandlerError):
+    """Raised from an exception in workflow code."""
 
 
-def _format_error(error: BaseException, code: Any) -> str:
-    """Format an exception with the last line of the author's file in its traceback, for use in a refusal."""
-    file = getattr(getattr(code, "__code__", None), "co_filename", "")
-    lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == file]
-    location = f" ({Path(file).name}, line {lines[-1]})" if lines else ""
-    return (exception_text(error) + missing_env_variable_hint(error))[:MAX_ERROR_LENGTH] + location
+def _code_error(reason: Reason, error: BaseException, code: Any) -> CodeError:
+    """Describe an exception for a refusal, with the innermost line of the author's code."""
+    frames, leaf = own_frames(error, code, LIBRARIES), first_leaf(error)
+    location = f" ({frames[-1].file}, line {frames[-1].line})" if frames else ""
+    text = (exception_text(leaf) + missing_env_variable_hint(leaf))[:MAX_ERROR_LENGTH]
+    failure = CodeError(reason, text + location)
+    failure.frames = format_frames(error, code, LIBRARIES)
+    return failure
 
 
 async def perform(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> bytes:
@@ -338,7 +341,7 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
     try:
         reduced = reduce_remaining(phase.reducer, observations, sum(weight for _, weight in stakes))
     except BaseException as error:
-        raise HandlerError(Reason.REDUCER_FAILED, exception_text(error)[:MAX_ERROR_LENGTH]) from error
+        raise _code_error(Reason.REDUCER_FAILED, error, None) from error
     try:
         encoded: bytes = phase.value_type.encode(reduced)
     except HandlerError as error:
@@ -369,6 +372,14 @@ async def handle_request(workflows: list[Workflow], request: Message, call_agent
             case _:
                 value = await perform(workflow, request, chain)
         _check_size(value)
+    except CodeError as error:
+        return {
+            "id": request["id"],
+            "reason": error.reason.code,
+            "detail": error.detail[: 2 * MAX_ERROR_LENGTH],
+            "frames": error.frames[:MAX_ERROR_LENGTH],
+            "traceback": format_traceback(error.__cause__ or error)[:MAX_ERROR_LENGTH],
+        }
     except HourglassError as error:
         return {
             "id": request["id"],
@@ -377,9 +388,13 @@ async def handle_request(workflows: list[Workflow], request: Message, call_agent
         }
     except Exception as error:
         # An unexpected value from one handler must not crash the process that other handlers share.
-        _print_traceback()
-        detail = f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH]
-        return {"id": request["id"], "reason": Reason.HANDLER_FAILED.code, "detail": ascii(detail)}
+        return {
+            "id": request["id"],
+            "reason": Reason.HANDLER_FAILED.code,
+            "detail": ascii(f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH]),
+            "frames": "",
+            "traceback": format_traceback(error)[:MAX_ERROR_LENGTH],
+        }
     return {"id": request["id"], "value": value}
 
 
@@ -449,6 +464,9 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
         if options.get("provided") is not None:
             hide_other_modules(options["provided"])
     sources = track_source_hashes(specs, import_paths)
+    LIBRARIES[:] = [
+        path for path in import_paths if not any(Path(spec).absolute().is_relative_to(path) for spec in specs)
+    ]
     try:
         workflows = [load_for_handlers(spec) for spec in specs]
         if any(workflow.hosts for workflow in workflows):
@@ -547,6 +565,16 @@ def _run(served: Coroutine[Any, Any, None]) -> None:
         task.result()
 
 
+def _enable_info_logs() -> None:
+    """Let `logging.info` reach the agent's log. No handler is added, so the author's `basicConfig` still applies."""
+    logging.root.setLevel(logging.INFO)
+    if logging.lastResort is not None:
+        logging.lastResort.setLevel(logging.NOTSET)
+        logging.lastResort.setFormatter(logging.Formatter(logging.BASIC_FORMAT))
+    for name in ("httpx", "httpx2"):  # they log every request's URL
+        logging.getLogger(name).setLevel(logging.WARNING)
+
+
 def _exit_with_agent(requests: int) -> None:
     """Wait until the agent's end of the pipe closes, then kill this process group after a grace period."""
     pipe = select.poll()
@@ -564,6 +592,7 @@ if __name__ == "__main__":
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Output to a pipe is block-buffered by default. Use line buffering, so that prints reach the log promptly.
         sys.stdout.reconfigure(line_buffering=True)
+    _enable_info_logs()
     # The agent sends SIGUSR1 before it kills a stuck worker, so that the log shows the stack trace.
     faulthandler.register(signal.SIGUSR1, sys.stdout, all_threads=False)
     # Keep the response pipe from child processes. They would hold it open and hide this process's death from the agent.

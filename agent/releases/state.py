@@ -18,6 +18,7 @@ from hourglass.chain.releases import Announcement
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets
+from hourglass.secrets.host_paths import hide_paths
 from hourglass.secrets.redaction import ConfinedText, redact, redact_for_publication
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus
@@ -174,7 +175,7 @@ class CreatorState:
         if isinstance(error, HourglassError):
             detail = error.detail.replace(f"{self.installer.folder.installed}/", "")
             detail = ConfinedText(redact(detail, self.known_secrets))
-            return error.reason, redact_for_publication(detail)[:MAX_FAILURE_LENGTH]
+            return error.reason, hide_paths(redact_for_publication(detail))[:MAX_FAILURE_LENGTH]
         if isinstance(error, OSError):
             return Reason.RELEASE_STORAGE_FAILED, f"{error.strerror}."
         self.log.error("unexpected error while handling a release", exc_info=error)

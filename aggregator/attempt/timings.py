@@ -129,6 +129,8 @@ class ResponseTimes:
     at: dict[Address, dict[ResponseRecord, float]] = field(default_factory=dict)
     latest: dict[Address, tuple[ResponseRecord, float]] = field(default_factory=dict)
     """Each operator's most recent response and its arrival time, even if the response is a repetition."""
+    tracebacks: dict[Address, dict[str, str]] = field(default_factory=dict)
+    """Each operator's most recent refusal that has stack frames, as JSON."""
     _latest: tuple[bytes, ResponseRecord] | None = None
     """The last signed result and its record, cached because most operators sign the same result."""
 
@@ -149,6 +151,13 @@ class ResponseTimes:
         if message.operator not in self.table.members:
             return
         self.latest[message.operator] = response, now
+        if isinstance(event, RefusalReceived) and (refusal := event.message).frames:
+            self.tracebacks[refusal.operator] = {
+                "operator": str(refusal.operator),
+                "reason": refusal.reason_code,
+                "detail": refusal.detail,
+                "frames": refusal.frames,
+            }
         known = self.at.setdefault(message.operator, {})
         known.setdefault(response, now)
         if len(known) > max(

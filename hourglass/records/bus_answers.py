@@ -20,6 +20,7 @@ from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informat
 from hourglass.records.answers import OperatorResponse, OperatorResponses, Problem, SignedResult, Source
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.participation_record import Record, is_speculative
+from hourglass.records.tracebacks import Traceback
 from hourglass.workflow.identifiers import Address, Digest, Tick
 from hourglass.workflow.observation_limits import observation_limit
 from messages.retention import min_ttl_s
@@ -151,6 +152,15 @@ class BusMessages:
         requests = (at for message, at in self.messages.items() if isinstance(message, PhaseRequest))
         first = min(requests, default=None)
         return None if first is None else first / SECOND_MS
+
+    @property
+    def tracebacks(self) -> list[Traceback]:
+        """The refusals that have stack frames, oldest first."""
+        return [
+            Traceback(message.operator, message.reason_code, message.detail, message.frames)
+            for message in sorted(self.messages, key=self.messages.__getitem__)
+            if isinstance(message, Refusal) and message.frames
+        ]
 
     def for_attempt(self, attempt: PhaseAttempt) -> "BusMessages":
         """Return only the messages for `attempt`, which is either the whole phase attempt or one of its ticks."""

@@ -53,7 +53,7 @@ def strip_message(message: Message) -> Message | None:
         case SeriesProposal():
             return replace(message, ticks=0, certified=(), aggregator=ZERO_ADDRESS, signature=UNSIGNED)
         case Refusal():
-            return replace(message, slot=message.slot.at_tick(Tick(0)), detail="")
+            return replace(message, slot=message.slot.at_tick(Tick(0)), detail="", frames=None)
         case Attestation() | Observation():
             return message
         case _:

@@ -24,6 +24,7 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.node_logs import LogLine, find_responses_in_logs
 from hourglass.records.status_answers import known_ticks, merge_attempt_responses, snapshots_for_attempt
 from hourglass.records.stream_health import freshest_health
+from hourglass.records.tracebacks import group_tracebacks, parse_tracebacks
 from hourglass.records.verdict import Verdict, add_stream_health, add_tick_verdicts, explain
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
@@ -86,8 +87,20 @@ class Sources:
             ):
                 parts.append(OperatorResponses(aggregator_problems=(problem,), is_complete=False))
         verdict = explain(attempt, merge_responses(parts))
-        if attempt.schedule is None or attempt.waiting:
-            return verdict
+        if attempt.schedule is not None and not attempt.waiting:
+            verdict = await self._add_ticks(verdict, snapshots, on_bus)
+        reported = parse_tracebacks(snapshots_for_attempt(snapshots, attempt))
+        reported += [] if on_bus is None else on_bus[0].tracebacks
+        return replace(verdict, tracebacks=tuple(group_tracebacks(verdict, reported, self.names)))
+
+    async def _add_ticks(
+        self,
+        verdict: Verdict,
+        snapshots: list[dict[str, Any]],
+        on_bus: "tuple[BusMessages, AgentStreamPositions] | None",
+    ) -> Verdict:
+        """Return the verdict on a CONTINUOUS attempt, with the verdicts on its ticks and a stream's health."""
+        attempt = verdict.attempt
         health = freshest_health(snapshots_for_attempt(snapshots, attempt)) if attempt.is_open else None
         ticks = []
         for tick in known_ticks(attempt, snapshots):

@@ -6,6 +6,7 @@ A verdict never guesses. If no source has the operators' responses, the cause is
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from hourglass.certificate.stake_tally import missing_stake
 from hourglass.reasons import Reason, reason_by_code
@@ -97,6 +98,8 @@ class Verdict:
     """For a CONTINUOUS attempt, the verdict on each tick whose state is known, in order."""
     stream: StreamHealth | None = None
     """The health of a running stream, if an aggregator reports it."""
+    tracebacks: tuple[dict[str, Any], ...] = ()
+    """The most common exceptions of the failing operators, as JSON."""
 
     @property
     def advice(self) -> str:

@@ -63,6 +63,6 @@ def sanitize_for_recording(message: Message) -> Message:
         case PhaseRequest():
             return replace(message, wanted=())
         case Refusal():
-            return replace(message, detail="")
+            return replace(message, detail="", frames=None)
         case _:
             return message

@@ -1,6 +1,7 @@
 """Runs handlers in the test's own process, so that a debugger can reach them."""
 
 import asyncio
+import traceback
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -109,6 +110,9 @@ async def _run_with_timeout(timeout_s: float, code: Awaitable[T]) -> T:
     try:
         async with asyncio.timeout(timeout_s):
             return await code
+    except python_worker.CodeError as error:
+        traceback.print_exception(error.__cause__)
+        raise
     except TimeoutError as error:
         raise HandlerError(Reason.HANDLER_TIMED_OUT) from error
 

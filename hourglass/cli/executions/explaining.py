@@ -124,5 +124,6 @@ def explanation_to_json(explanation: Explanation, names: dict[str, str]) -> dict
             for tick_verdict in verdict.ticks
         ],
         **({} if verdict.stream is None else {"stream": verdict.stream}),
+        **({"tracebacks": list(verdict.tracebacks)} if verdict.tracebacks else {}),
         "proofs": VerdictText(verdict, names).detail_rows(),
     }

@@ -42,6 +42,10 @@ async def why(
         return
     print_wrapped(explanation["sentence"])
     print_rows(output, "", explanation["proofs"])
+    for found in explanation.get("tracebacks", ()):
+        print_wrapped(f"Traceback of {', '.join(found['operators'])} (most recent call last):")
+        for line in (*found["frames"], *found["exception"].splitlines()):
+            print_wrapped(f"  {line}")
     if explanation["advice"]:
         print_wrapped(f"→ {explanation['advice']}")
     if explanation["cause"]:

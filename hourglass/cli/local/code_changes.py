@@ -8,17 +8,18 @@ import asyncio
 import json
 import os
 import sys
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from shlex import quote
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import TYPE_CHECKING, Any
 
 from rich.markup import escape
 
 from hourglass.cli.common.screen import out, parse_markup
+from hourglass.cli.local.handler_output import read_new_log_records
 from hourglass.project.workflow_files import load_workflow
 
 if TYPE_CHECKING:
@@ -68,7 +69,7 @@ class ReloadWatcher:
             while True:
                 await asyncio.sleep(POLL_INTERVAL_S)
                 for node, log in logs:
-                    for record in _read_new_log_records(log):
+                    for record in read_new_log_records(log):
                         await self._handle_log_record(node, record)
 
     async def _handle_log_record(self, node: "LocalNode", record: object) -> None:
@@ -221,14 +222,6 @@ class ReloadWatcher:
             command.kill()
             raise
         return bool(command.returncode), stdout.decode(), stderr.decode(errors="replace")
-
-
-def _read_new_log_records(log: BinaryIO) -> Iterator[object]:
-    """Yield the JSON log records written since the last call. An incomplete last line is left for the next call."""
-    while (line := log.readline()).endswith(b"\n"):
-        with suppress(ValueError):
-            yield json.loads(line)
-    log.seek(-len(line), os.SEEK_CUR)
 
 
 def _print_register_command(spec: str) -> None:

@@ -19,6 +19,7 @@ from hourglass.cli.common.network import DEFAULT_NETWORK_FILE, load_network
 from hourglass.cli.common.screen import err, out, parse_markup, print_note
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.code_changes import ReloadWatcher
+from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.payload_use import reads_payload
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.workflow_files import load_workflow
@@ -239,6 +240,7 @@ async def _run_dev_network(
             None if project is None else project.prepare,
         ) as network:
             with link_network_file(network.network_file):
+                logs = {node.name: (node.process.log, node.process.log.stat().st_size) for node in network.agents}
                 # An event starts nothing before its schedule exists, so create the schedules before the ready line.
                 schedules, descriptions = await _create_schedules(network, served)
                 _print_network_summary(network, served, resolved_plan.sandbox is not None)
@@ -246,6 +248,7 @@ async def _run_dev_network(
                     out.print(f"\n{description}")
                 async with asyncio.TaskGroup() as group:
                     group.create_task(_print_workflow_events(network, served, project))
+                    group.create_task(print_handler_output(logs, _print_handler_text))
                     changes = ReloadWatcher(network, served, schedules, SCHEDULE_DEPOSIT_ETHER)
                     group.create_task(changes.watch())
                     if project is not None:
@@ -311,6 +314,10 @@ async def _print_workflow_events(
 
 def _print_with_time(message: str) -> None:
     out.print(parse_markup(f"[dim]{datetime.now():%H:%M:%S}[/dim]  {message}"))
+
+
+def _print_handler_text(text: str) -> None:
+    out.print(f"{datetime.now():%H:%M:%S}  {text}", markup=False, emoji=False, highlight=False, soft_wrap=True)
 
 
 def _warn(message: str) -> None:

@@ -774,3 +774,15 @@ async def test_a_file_that_changes_while_the_agent_runs_gives_no_phase_another_h
     with pytest.raises(HandlerError, match="has changed since the agent started") as caught:
         await performer.perform(asked, TIMEOUT_S)
     assert caught.value.reason is Reason.UNKNOWN_WORKFLOW
+
+
+async def test_an_exception_has_its_frames_and_one_log_record(start: Start) -> None:
+    performer = await start()
+    call = work(performer, "raises")
+    with capture_logs() as logs, pytest.raises(HandlerError) as caught:
+        await performer.perform(call, TIMEOUT_S)
+    line = WORKFLOW.splitlines().index('    raise RuntimeError("down")') + 1
+    assert caught.value.frames == f"tried.py, line {line}, in raises"
+    (record,) = [record for record in logs if "traceback" in record]
+    assert record["execution"] == call.execution_id.hex()
+    assert record["traceback"].endswith("RuntimeError: down")

@@ -450,3 +450,21 @@ def test_a_reducer_that_fails_is_told_and_the_round_stays_open() -> None:
     assert operator.refusals == [Reason.REDUCER_FAILED.code]
     operator.hears(OTHER_PROPOSAL)
     assert len(operator.did("reduce")) == 2
+
+
+@pytest.mark.parametrize(
+    ("detail", "published"),
+    [
+        ("No such file: '/work/Ann Lee/x/book.csv'", "No such file: '…/book.csv'"),
+        ("/home/ann is missing", "… is missing"),
+        ("cannot import it from (/work/env/lib/a.py)", "cannot import it from (…/a.py)"),
+        ("404 for https://a.com/data/price and url: /data/price", None),
+    ],
+)
+def test_a_refusal_has_the_frames_and_no_absolute_path(detail: str, published: str | None) -> None:
+    frames = "flow.py, line 9, in watch\nprices.py, line 2, in volume"
+    operator = Operator(evidence(), run_handler=Rejection(Reason.HANDLER_FAILED, detail, frames=frames))
+    operator.hears(REQUEST)
+    (refusal,) = operator.published
+    assert isinstance(refusal, Refusal)
+    assert (refusal.detail, refusal.frames) == (published or detail, frames)
