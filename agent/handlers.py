@@ -2,7 +2,8 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 
 from agent.chain_reads import ChainReads
 from agent.checks import ChainSnapshot
@@ -131,6 +132,8 @@ class Handlers:
             snapshot.observation_limit if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
         )
         work = code.to_performer_call(timeout_s, ends)
+        if slot.tick and snapshot.schedule.format is StreamFormat.KEYED:
+            work = replace(work, report_dropped=partial(self.keyed_ticks.record_dropped, slot))
         can_opt_in = view.phase_type is PhaseType.COORDINATION and not allows_large_observations(
             snapshot.phase
         )

@@ -6,21 +6,29 @@ The reduction runs no workflow code, so that aggregators can repeat it.
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+import structlog
+
 from agent.checks import ChainSnapshot
 from agent.stream_values import encode_signed_value, median_count_after_tick
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
-from hourglass.certificate.slots import Slot
+from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.secrets.host_paths import hide_paths
+from hourglass.secrets.redaction import redact_for_publication
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.keyed.observations import decode_vector
 from hourglass.workflow.reducers import Weighed
 from hourglass.workflow.streams import RETAINED_TICKS
-from messages.types import Attestation, Proposal
+from messages.fields import MAX_DETAIL_CHARACTERS
+from messages.types import Attestation, Observation, Proposal
 
 MAX_TREES = 256
 """Maximum number of reduced ticks whose values the agent keeps for aggregators."""
+
+log = structlog.get_logger(__name__)
 
 
 def check_vector(vector: bytes, max_keys: int) -> None:
@@ -46,6 +54,19 @@ class KeyedTicks:
 
     _recent: BoundedCache[Slot, _ReducedTick] = field(default_factory=lambda: BoundedCache(MAX_TREES))
     """The latest tick in each `_ring_slot`."""
+    _dropped: BoundedCache[ObservationSlot, str] = field(default_factory=lambda: BoundedCache(MAX_TREES))
+    _repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
+
+    def record_dropped(self, slot: ObservationSlot, explanation: str) -> None:
+        """Log why items were dropped from a tick, and keep the explanation for the tick's observation."""
+        if self._repeated.count_if_due((slot.execution_id, slot.phase_index)):
+            log.warning("handler", line=explanation, execution=slot.execution_id.hex(), phase=slot.phase_index)
+        self._dropped.put_most_recent(slot, hide_paths(redact_for_publication(explanation))[:MAX_DETAIL_CHARACTERS])
+
+    def attach_dropped(self, observation: Observation) -> Observation:
+        """Return the observation with the explanation of its dropped items, if it has any."""
+        dropped = self._dropped.get(observation.slot) if self._dropped else None
+        return observation if dropped is None else replace(observation, dropped=dropped)
 
     def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes:
         """Return the value to sign for a verified proposal. Raises HandlerError(REDUCER_FAILED)."""

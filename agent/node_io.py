@@ -347,6 +347,8 @@ class NodeIO:
     @timed_step("publish")
     async def publish(self, response: Response) -> None:
         """Publish a response. If an identical response is still being published, skip this one to spare a slow bus."""
+        if isinstance(response, Observation):
+            response = self.connections.handlers.keyed_ticks.attach_dropped(response)
         data = encode(response)
         if data not in self._publishing:
             self._publishing.add(data)

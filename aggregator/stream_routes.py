@@ -149,7 +149,8 @@ class StreamRoutes:
             raise web.HTTPBadRequest(
                 text="Invalid `payload`: expected 0x followed by hexadecimal digits."
             ) from error
-        if (keys := query.get("keys")) is not None:
+        keys = ",".join(query.getall("keys")) if "keys" in query else None
+        if keys is not None:
             try:
                 parse_chosen_keys(keys.split(","))
             except ValueError as error:

@@ -353,6 +353,18 @@ class Reason(Enum):
         "Too few operators report the key, because its source is down or the handler drops its value as invalid.",
         "Check the key's source with the operators that do not report it. `hourglass why EXECUTION` names them.",
     )
+    KEYS_DROPPED = (
+        "keys_dropped", Fault.AUTHOR,
+        "Operators drop invalid items from a keyed stream.",
+        "The handler returns an invalid key, or a value that is not an int64.",
+        "Correct the items that `hourglass why EXECUTION` names.",
+    )
+    NO_VALUES = (
+        "no_values", Fault.NOBODY,
+        "The handler has no values for this tick.",
+        "A keyed stream's handler returned an empty dict, for example because its market is closed.",
+        "Wait for the market to open. A handler should raise an exception if all of its sources fail.",
+    )
     OPERATOR_ABSENT = (
         "operator_absent", Fault.OPERATOR,
         "An operator has stopped taking part in a stream.",

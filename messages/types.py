@@ -141,6 +141,8 @@ class Observation:
     operator_set: OperatorSetId
     inputs_hash: InputsHash
     observation: SignedObservation
+    dropped: str | None = None
+    """An unsigned explanation of the invalid items that the operator left out of a keyed stream's tick."""
 
     @property
     def operator(self) -> Address:

@@ -155,6 +155,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "operator_set": OPERATOR_SET,
             "inputs_hash": WORD,
             "observation": SIGNED_OBSERVATION,
+            "dropped": optional_codec(text_codec(MAX_DETAIL_CHARACTERS)),
         },
     ),
     "attestation": (

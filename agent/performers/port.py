@@ -1,6 +1,6 @@
 """The interface through which the agent runs AVS code."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -49,6 +49,8 @@ class PerformerCall:
     is_speculative: bool = False
     """True during speculative execution. Code that needs chain reads or the deadline must wait until the phase starts.
     """
+    report_dropped: Callable[[str], None] | None = field(default=None, repr=False, compare=False)
+    """Receives the explanation of the invalid items that were dropped from a keyed stream's value."""
 
     @property
     def public_inputs(self) -> tuple[bytes, ...]:

@@ -9,7 +9,7 @@ does not confirm the cancellation is killed. Everything that a worker sends is u
 import asyncio
 import re
 import time
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -298,6 +298,7 @@ class PythonPerformer:
             timeout_s,
             self._services(work, definition, timeout_s),
             request | build_worker_request(work),
+            work.report_dropped,
         )
 
     async def _request(
@@ -306,10 +307,11 @@ class PythonPerformer:
         timeout_s: float,
         services: Mapping[str, Service],
         request: dict[str, Any],
+        report_dropped: Callable[[str], None] | None = None,
     ) -> Value:
         self._active_requests += 1
         try:
-            return await self._exchange(definition, timeout_s, services, request)
+            return await self._exchange(definition, timeout_s, services, request, report_dropped)
         finally:
             self._active_requests -= 1
             self._last_used = time.monotonic()
@@ -320,6 +322,7 @@ class PythonPerformer:
         timeout_s: float,
         services: Mapping[str, Service],
         request: dict[str, Any],
+        report_dropped: Callable[[str], None] | None,
     ) -> Value:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
@@ -344,6 +347,8 @@ class PythonPerformer:
                 worker.send({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
             raise
         if response.reason is None:
+            if response.detail and report_dropped is not None:
+                report_dropped(self._error_text(await self._shortened(response.detail)))
             return response.value
         permitted = HANDLER_REASONS | calls.reasons | ({Reason.NOT_AHEAD} if request.get("ahead") else set())
         reason = permitted_reason(response.reason, permitted, Reason.HANDLER_FAILED)

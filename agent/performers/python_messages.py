@@ -29,6 +29,7 @@ HANDLER_REASONS = frozenset(
         Reason.RESULT_TOO_LARGE,
         Reason.INVALID_DEFINITION,
         Reason.NO_CHAIN,
+        Reason.NO_VALUES,
         Reason.HTTP_LIMIT_EXCEEDED,
     }
 )
@@ -176,6 +177,7 @@ class Response:
     value: bytes | list[bytes] | None = None
     reason: str | None = None
     detail: str = ""
+    """The failure, or the items that were dropped from a keyed stream's value."""
     frames: str = ""
     """The frames of the author's code, if it raised an exception."""
     traceback: str = ""
@@ -186,6 +188,8 @@ def parse_message(message: Message) -> Call | Response:
     match message:
         case {"id": int(request), "value": bytes() | None as value} if len(message) == 2:
             return Response(request, value)
+        case {"id": int(request), "value": bytes(value), "dropped": str(dropped)} if len(message) == 3:
+            return Response(request, value, detail=dropped)
         case {"id": int(request), "value": list(items)} if len(message) == 2:
             if all(type(item) is bytes for item in items):
                 return Response(request, items)

@@ -20,6 +20,7 @@ import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from functools import partial
 from importlib import import_module
 from importlib.machinery import PathFinder
@@ -89,6 +90,8 @@ worker that exceeds them.
 CANCEL_AGAIN_S = 2.0
 """Interval at which a handler is cancelled again until it ends. Cleanup code rarely takes longer."""
 CONDITION_CACHE = ConditionCache()
+DROPPED_KEYS = ContextVar("dropped_keys", default="")
+"""The explanation of the items that were dropped from the current task's value."""
 LIBRARIES: list[str] = []
 """The folders of a release's installed packages, whose frames are not the author's."""
 Message = dict[str, Any]
@@ -186,9 +189,7 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
             stop, value = True, early_stop.value
     if not PLANS[phase.phase_type].observes:
         _reraise_failed_chain_read(context)
-    encoded = (
-        _encode_keyed(phase.name, value) if phase.value_type is KEYED else phase.value_type.encode(value)
-    )
+    encoded = _encode_keyed(value) if phase.value_type is KEYED else phase.value_type.encode(value)
     if PLANS[phase.phase_type].observes:
         _require_reducible(phase, encoded)
     if PLANS[phase.phase_type].ticks:
@@ -200,7 +201,7 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
     return encoded
 
 
-def _encode_keyed(phase_name: str, values: object) -> bytes:
+def _encode_keyed(values: object) -> bytes:
     """Encode a keyed stream's values. An invalid item is left out and reported, unless no valid item remains."""
     try:
         return KEYED.encode(values)
@@ -211,11 +212,7 @@ def _encode_keyed(phase_name: str, values: object) -> bytes:
         if not kept:
             raise
     if problems:
-        with suppress(OSError, ValueError):
-            sys.stderr.write(
-                f"Phase {phase_name!r} left out {len(problems)} of {len(values)} keys "
-                f"({Reason.HANDLER_WRONG_TYPE.code}): {' '.join(problems[:MAX_REPORTED_KEYS])}\n"
-            )
+        DROPPED_KEYS.set(f"Left out {len(problems)} of {len(values)} keys: {' '.join(problems[:MAX_REPORTED_KEYS])}")
     return KEYED.encode(kept)
 
 
@@ -395,6 +392,8 @@ async def handle_request(workflows: list[Workflow], request: Message, call_agent
             "frames": "",
             "traceback": format_traceback(error)[:MAX_ERROR_LENGTH],
         }
+    if dropped := DROPPED_KEYS.get():
+        return {"id": request["id"], "value": value, "dropped": dropped[:MAX_ERROR_LENGTH]}
     return {"id": request["id"], "value": value}
 
 

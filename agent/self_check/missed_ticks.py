@@ -77,6 +77,8 @@ class _Stream:
     observed: set[int] = field(default_factory=set)
     signed: set[int] = field(default_factory=set)
     certified: set[int] = field(default_factory=set)
+    empty: set[int] = field(default_factory=set)
+    """The ticks for which the handler had no values. They count as missed only if a quorum had values."""
 
     @property
     def window(self) -> int:
@@ -96,7 +98,7 @@ class _Stream:
         if is_over or not self.is_expected:
             return None
         closed = set(range(max(self.first_tick, current - self.window), current))
-        unobserved = closed - self.observed
+        unobserved = closed - self.observed - (self.empty - self.certified)
         unsigned = (closed & self.observed & self.certified) - self.signed
         missed = len(unobserved) + len(unsigned)
         report: AgentStream = {
@@ -157,6 +159,8 @@ class MissedTicks:
         now = self.clock()
         stream.problem, stream.active_at = (reason, now), now
         stream.is_expected |= reason in HANDLER_REASONS
+        if reason is Reason.NO_VALUES:
+            stream.add(stream.empty, slot.tick, now)
         if reason in EXCUSED_REASONS:
             stream.first_tick = max(stream.first_tick, slot.tick + 1)
 

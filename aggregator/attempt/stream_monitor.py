@@ -4,7 +4,7 @@
 loop time, because the tick clock stops when the node cannot see the chain.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -28,7 +28,7 @@ from hourglass.records.stream_health import AbsentOperator, StaleKey, StreamHeal
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.keyed.keys import MAX_KEYS, KeyList, split_key_list
 from hourglass.workflow.series import TickSchedule
-from hourglass.workflow.streams import HEADER_BYTES
+from hourglass.workflow.streams import HEADER_BYTES, StreamFormat
 
 GRACE_S = 10
 """Seconds for which a value, key or operator may be overdue. A stream with a longer interval gets one interval."""
@@ -55,6 +55,10 @@ class _MissingKey:
 class _Attendance:
     observed_at: float
     observation: bytes = b""
+    dropped: str | None = None
+    """The explanation of the items that the latest observation lacks."""
+    empty_at: float = float("-inf")
+    """The time at which the operator last reported that its handler has no values."""
     unsigned: int = 0
     """The number of values since the operator's latest attestation."""
     problem: Reason = Reason.NO_ANSWER
@@ -73,6 +77,8 @@ class StreamMonitor:
     _value_at: float = field(init=False)
     _heard_at: float = field(init=False)
     """The time of the latest observation or refusal from any member."""
+    _idle_at: float = float("-inf")
+    """The latest time at which a quorum had no values to report."""
     _operators: dict[Address, _Attendance] = field(init=False)
     _keys: KeyList | None = None
     _missing: dict[bytes, _MissingKey] = field(default_factory=dict)
@@ -99,12 +105,14 @@ class StreamMonitor:
                     if collector and collector.observations.get(message.operator) is message.observation:
                         known = self._operators[message.operator]
                         known.observed_at = self._heard_at = now
-                        known.observation = message.observation.value
+                        known.observation, known.dropped = message.observation.value, message.dropped
                 case AttestationReceived(message) if message.operator in self._operators:
                     self._operators[message.operator].unsigned = 0
                 case RefusalReceived(message):
                     # A handler's timeout arrives after its tick, so the session records it only as late.
                     self._record_problem(message.operator, reason_by_code(message.reason_code), now)
+                    if message.reason_code == Reason.NO_VALUES.code:
+                        self._record_empty_tick(message.operator, now)
         for effect in effects:
             match effect:
                 case PublishStreamValue(decision, tree) if decision.slot.tick > self._tick:
@@ -124,9 +132,11 @@ class StreamMonitor:
             return None
         state: StreamState = "running" if self._tick else "starting"
         is_closing = ticks.has_alarm or self._tick >= self.schedule.tick_count
-        if now - self._value_at > (CLOSING_S if is_closing else self._limit_s):
+        is_idle = self._idle_at > self._value_at and now - self._idle_at <= self._limit_s
+        if now - max(self._value_at, self._idle_at) > (CLOSING_S if is_closing else self._limit_s):
             state = "stalled" if self._tick else "not_started"
         stale = [(id, key) for id, key in self._missing.items() if self._gap_s(key) >= self._grace_s]
+        stale = [] if is_idle else stale
         listed = nsmallest(MAX_LISTED, stale, key=lambda item: (item[1].first_tick, item[1].name))
         lists = self._key_lists(self._value_at) if listed else {}
         health: StreamHealth = {
@@ -140,6 +150,10 @@ class StreamMonitor:
             "stale_key_count": len(stale),
             "stale_keys": [self._describe_key(id, key, lists) for id, key in listed],
         }
+        if is_idle:
+            health["idle"] = True
+        elif dropped := self._explain_dropped_keys(now):
+            health["dropped"] = dropped
         if (held := ticks.held_alarm) is not None:
             health["alarm"] = {"backoff_s": held.wait_s, "ends_in_s": held.left_s}
         elif ticks.has_alarm:
@@ -174,6 +188,15 @@ class StreamMonitor:
         if reason not in VAGUE_REASONS or not is_explained:
             known.problem, known.problem_at = reason, now
 
+    def _record_empty_tick(self, operator: Address, now: float) -> None:
+        if self.schedule.format is not StreamFormat.KEYED or operator not in self._operators:
+            return
+        self._operators[operator].empty_at = now
+        since = now - self._limit_s
+        idle = [name for name, known in self._operators.items() if known.empty_at >= max(since, known.observed_at)]
+        if self._stake_bps(idle) >= self.session.terms.phase.consensus_threshold:
+            self._idle_at = now
+
     def _observers(self, now: float) -> list[Address]:
         """Return the operators whose latest observation is recent.
 
@@ -185,8 +208,9 @@ class StreamMonitor:
     def _absence(self, operator: Address, now: float) -> AbsentOperator | None:
         known, interval_s = self._operators[operator], self.schedule.interval_s
         # If all operators fall silent together, the cause is more likely this node's bus or chain connection.
-        is_left_behind = self._heard_at - known.observed_at > interval_s / 2
-        is_silent = is_left_behind and now - known.observed_at > self._limit_s
+        present_at = max(known.observed_at, min(known.empty_at, self._idle_at))
+        is_left_behind = self._heard_at - present_at > interval_s / 2
+        is_silent = is_left_behind and now - present_at > self._limit_s
         if not is_silent and known.unsigned * interval_s <= self._limit_s:
             return None
         return {
@@ -202,6 +226,16 @@ class StreamMonitor:
         return min((weight * FULL_BASIS_POINTS // total for weight, total in pairs if total), default=0)
 
     # ── Keys ──────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _explain_dropped_keys(self, now: float) -> str:
+        """Return the explanation with the most stake, if half of the threshold drops items. Else return ""."""
+        notes = {name: note for name in self._observers(now) if (note := self._operators[name].dropped)}
+        if not notes or 2 * self._stake_bps(notes) < self.session.terms.phase.consensus_threshold:
+            return ""
+        stakes: Counter[str] = Counter()
+        for operator, note in notes.items():
+            stakes[note] += self._stake_bps([operator])
+        return stakes.most_common(1)[0][0]
 
     def _record_keys(self, keys: KeyList, previous_tick: int, now: float) -> None:
         before, self._keys = self._keys, keys

@@ -67,6 +67,10 @@ class StreamHealth(TypedDict):
     stale_key_count: int
     stale_keys: list[StaleKey]
     """Up to 10 stale keys, longest gap first."""
+    idle: NotRequired[bool]
+    """Present if a quorum's handlers return no keys, as while a market is closed."""
+    dropped: NotRequired[str]
+    """Operators' explanation of the invalid items that they drop from a keyed stream, which is untrusted text."""
     alarm: NotRequired[AlarmStatus]
     """Present if the latest value is an alarm."""
     disarmed_on: NotRequired[list[int]]
@@ -111,6 +115,8 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
             f"The action has not cleared the alarm, and is repeated after {health['alarm']['backoff_s']:,} s."
         )
         findings.append(StreamFinding(Reason.ALARM_NOT_CLEARED, summary))
+    if dropped := health.get("dropped"):
+        findings.append(StreamFinding(Reason.KEYS_DROPPED, Reason.KEYS_DROPPED.summary, (dropped,)))
     if count := health["stale_key_count"]:
         details = tuple(_describe_key(key, health["threshold_bps"], names) for key in health["stale_keys"])
         summary = "1 key is stale." if count == 1 else f"{count:,} keys are stale."
@@ -132,6 +138,8 @@ def is_alarm_uncleared(health: StreamHealth) -> bool:
 
 def describe_state(health: StreamHealth) -> str:
     """Return a phrase that completes the sentence "the stream is ..."."""
+    if health.get("idle"):
+        return f"idle: its handler returns no keys, and there has been no value for {health['silent_s']:,} s"
     if health["state"] == "running" and "disarmed_on" in health:
         return "disarmed: an alarm would have no effect"
     if health["state"] == "running" and "alarm" in health:

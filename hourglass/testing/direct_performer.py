@@ -37,9 +37,13 @@ class DirectPerformer:
                 timeout_s, python_worker.perform_task(self._task_workflow(), self._request(work, timeout_s))
             )
         workflow = self._find_workflow(work.definition_hash)
-        return await _run_with_timeout(
+        python_worker.DROPPED_KEYS.set("")
+        value = await _run_with_timeout(
             timeout_s, python_worker.perform(workflow, self._request(work, timeout_s), _chain_source(work))
         )
+        if (dropped := python_worker.DROPPED_KEYS.get()) and work.report_dropped is not None:
+            work.report_dropped(dropped)
+        return value
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch` function, which supplies the value for its trigger condition."""

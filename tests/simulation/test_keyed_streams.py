@@ -43,9 +43,7 @@ def perps(values: dict[str, object], **options: int) -> Workflow:
     return workflow
 
 
-async def test_bad_values_and_a_byzantine_operator_affect_no_other_key(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
+async def test_bad_values_and_a_byzantine_operator_affect_no_other_key() -> None:
     workflow = perps({"BTC": 100, "ETH": 10, "broken": 1.5})
     others = {1: perps({"BTC": 10**18, "invented": 1}), 4: perps({"BTC": 101, "ETH": 10, "SOL": 3})}
     async with memory_network(workflow, others=others, aggregators=2) as network:
@@ -63,9 +61,6 @@ async def test_bad_values_and_a_byzantine_operator_affect_no_other_key(
     assert (latest.ticks, len(latest.value)) == (3, 32)
     results = await rerun(recording, workflow, running(workflow, recording))
     assert [result.verdict for result in results] == [ReplayVerdict.EXACT] * 3
-    assert (
-        "left out 1 of 4 keys (handler_wrong_type): The value of 'broken' is float" in capsys.readouterr().err
-    )
 
 
 async def test_more_keys_than_declared_are_refused() -> None:

@@ -299,3 +299,29 @@ def test_streams_that_nobody_serves_are_not_critical_and_add_few_labels(run: Run
         assert len(stream_warnings(flood)) == MAX_WARNINGS
 
     run(script, values=[None] * 5)
+
+
+def test_a_key_that_every_operator_drops_is_explained(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        await asyncio.sleep(4)
+        assert [warning.reason for warning in scene.node.report.warnings()] == [Reason.KEYS_DROPPED]
+        assert "'BTC' is outside int64" in scene.text
+        scene.values[1:] = [{"BTC": 1, "PEPE": 1}] * 4
+        await asyncio.sleep(3)
+        assert scene.node.report.warnings() == []
+
+    run(script, values=[{"BTC": 10**23, "PEPE": 1}] * 5)
+
+
+def test_a_closed_market_is_idle_until_its_sources_fail(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        await asyncio.sleep(3)
+        scene.values[:] = [{}] * 5
+        assert await scene.alerts_after(30) == set()
+        assert scene.health.get("idle")
+        assert scene.node.report.warnings() == []
+        assert not any(agent.io.missed_ticks.warnings() for agent in scene.agents)
+        scene.fails = lambda _operator: True
+        assert STALLED in await scene.alerts_after(35)
+
+    run(script)

@@ -12,9 +12,9 @@ export interface Leaf extends KeyedValue {
   id: Hex;
 }
 
-/** Returns the ID by which contracts know a key. A key of `0x` and 64 lower-case hex digits is its own ID. */
+/** Returns the ID by which contracts know a key. 64 lower-case hex digits, with or without `0x`, are an ID. */
 export function keyId(key: string): Hex {
-  return /^0x[0-9a-f]{64}$/.test(key) ? (key as Hex) : keccak256(stringToBytes(key));
+  return /^(0x)?[0-9a-f]{64}$/.test(key) ? `0x${key.slice(-64)}` : keccak256(stringToBytes(key));
 }
 
 /** Returns the root to which a leaf's path leads. */

@@ -21,7 +21,8 @@ MAX_PROVEN_KEYS = 100
 LENGTH_BYTES = 4
 """The size of the length that precedes an encoded key list."""
 CACHED_KEY_LISTS = 64
-ID_PATTERN = re.compile(r"0x[0-9a-f]{64}")
+ID_PATTERN = re.compile(r"(?:0x)?[0-9a-f]{64}")
+"""Pyth's API returns feed IDs without 0x. No name is that long."""
 FORBIDDEN_CHARACTERS = re.compile(r"[,\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 """Commas separate the keys in a URL. The ranges are explicit, so that every Python version accepts the same keys."""
 
@@ -30,7 +31,7 @@ def key_id(key: str) -> bytes:
     """Return the 32-byte ID by which contracts know a key of a keyed stream.
 
     Args:
-        key: A name such as "BTC/USD", or an ID written as 0x and 64 lower-case hexadecimal digits.
+        key: A name such as "BTC/USD", or an ID of 64 lower-case hexadecimal digits, with or without 0x.
 
     Returns:
         The keccak256 hash of the name in UTF-8, or the ID itself.
@@ -39,13 +40,13 @@ def key_id(key: str) -> bytes:
         ValueError: The name is empty, has more than 48 bytes, or contains a comma or a control character.
     """
     if ID_PATTERN.fullmatch(key):
-        return bytes.fromhex(key[2:])
+        return bytes.fromhex(key.removeprefix("0x"))
     if FORBIDDEN_CHARACTERS.search(key):
         raise ValueError("a key must not contain a comma or a control character")
     name = key.encode()
     if not 1 <= len(name) <= MAX_KEY_BYTES:
         raise ValueError(
-            f"a key must have 1 to {MAX_KEY_BYTES} bytes, not {len(name)}, or be 0x and 64 lower-case hex digits"
+            f"a key must have 1 to {MAX_KEY_BYTES} bytes, not {len(name)}, or be 64 lower-case hex digits"
         )
     return bytes(keccak(name))
 
@@ -93,7 +94,7 @@ def split_key_list(data: bytes) -> tuple[KeyList, bytes]:
 
 def _encode_key(key: str) -> bytes:
     if ID_PATTERN.fullmatch(key):
-        return b"\0" + bytes.fromhex(key[2:])
+        return b"\0" + key_id(key)
     name = key.encode()
     return bytes([len(name)]) + name
 

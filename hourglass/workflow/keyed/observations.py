@@ -91,13 +91,13 @@ def _to_bytes(values: dict[str, int]) -> bytes:
     try:
         keys = key_list_of(tuple(values))
         if set(map(type, values.values())) == {int}:
-            return keys.encoded + struct.pack(f">{len(values)}q", *map(values.__getitem__, keys.names))
+            # The list spells each ID with 0x, and the handler may not.
+            numbers = [values[name if name in values else name[2:]] for name in keys.names]
+            return keys.encoded + struct.pack(f">{len(values)}q", *numbers)
     except (ValueError, TypeError, struct.error):
         pass  # The slower check below names the item.
     _, problems = drop_invalid_items(values)
-    raise HandlerError(
-        Reason.HANDLER_WRONG_TYPE, problems[0] if problems else "The handler returned no keys."
-    )
+    raise HandlerError(Reason.HANDLER_WRONG_TYPE, problems[0]) if problems else HandlerError(Reason.NO_VALUES)
 
 
 def _from_bytes(data: bytes) -> dict[str, int]:

@@ -92,8 +92,14 @@ def test_an_invalid_item_is_named_and_can_be_dropped(key: Any, value: Any, probl
     assert (kept, len(problems)) == ({"good": -5}, 1)
 
 
+def test_an_id_is_the_same_key_with_and_without_its_prefix() -> None:
+    bare = "ab" * 32
+    assert key_id(bare) == key_id(f"0x{bare}") == bytes.fromhex(bare)
+    assert KEYED.encode({bare: 1, "BTC": 2}) == KEYED.encode({f"0x{bare}": 1, "BTC": 2})
+
+
 def test_no_keys_and_too_many_keys_fail_the_tick() -> None:
-    for values, reason in (({}, Reason.HANDLER_WRONG_TYPE), (LONGEST | {"a": 1}, Reason.RESULT_TOO_LARGE)):
+    for values, reason in (({}, Reason.NO_VALUES), (LONGEST | {"a": 1}, Reason.RESULT_TOO_LARGE)):
         with pytest.raises(HandlerError) as failed:
             KEYED.encode(values)
         assert failed.value.reason is reason
