@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -32,6 +33,8 @@ from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
+MAX_LISTED_DEPENDENCIES = 3
+"""The table counts further dependencies, so that hosts and secrets stand out. `agent review` lists them all."""
 BASELINE_TIMEOUT_S = 10.0
 """Seconds allowed for downloading the previous release, against which `review` compares.
 
@@ -96,6 +99,7 @@ async def approve(
 
     A running agent installs the release within `releases.poll_interval_s`.
     """
+    parse_digest(digest)  # An author can make two bundles share a short prefix.
     release, old, new = await _compare(_load(config), digest, creator)
     typer.echo(f"{diff_bundles(old, new).summary()}\n\n{_verdict(release, old, new)}")
     require_consent("Run this release?", yes)
@@ -151,17 +155,21 @@ async def _compare(
     Returns the release, the bundle of the previous accepted release (None if unavailable), and the release's own
     bundle.
     """
-    wanted, address = parse_digest(digest), None if creator is None else parse_address_argument(creator)
+    address = None if creator is None else parse_address_argument(creator)
+    is_prefix = re.fullmatch(r"0x[0-9a-fA-F]{8,63}", digest) is not None
+    wanted = digest[2:].lower() if is_prefix else parse_digest(digest).hex()
     with show_progress("Reading the release"):
         found = [
             release
             for release in await _read(settings)
-            if release.announcement.digest == wanted and address in (None, release.announcement.creator)
+            if release.announcement.digest.hex().startswith(wanted) and address in (None, release.announcement.creator)
         ]
         if not found:
             raise invalid_config_error(
-                f"No accepted creator has announced 0x{wanted.hex()}. `hourglass agent releases` lists the releases."
+                f"No accepted creator has announced 0x{wanted}. `hourglass agent releases` lists the releases."
             )
+        if len({release.announcement.digest for release in found}) > 1:
+            raise invalid_config_error(f"Several releases begin with 0x{wanted}: write the whole digest.")
         if len(found) > 1:
             names = " and ".join(release.creator.address for release in found)
             raise invalid_config_error(f"{names} have announced this digest: choose one with --creator.")
@@ -235,6 +243,9 @@ def _row(release: KnownRelease) -> dict[str, Any]:
 
 def _for_table(row: dict[str, Any]) -> dict[str, Any]:
     added = row["new_permissions"]
+    dependencies = [entry for entry in added or () if entry.startswith("dependency ")]
+    if len(dependencies) > MAX_LISTED_DEPENDENCIES:
+        added = [*(entry for entry in added if entry not in dependencies), f"{len(dependencies)} dependencies"]
     return {
         "project": escaped(row["project"]),
         "digest": row["digest"],

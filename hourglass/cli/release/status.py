@@ -11,7 +11,9 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, print_rows, print_wrapped
 from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import ConfigError
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.history import ReleaseHistory, read_history, require_releases, short_digest
 from hourglass.operations.releases.publishing import load_workflows
@@ -94,7 +96,11 @@ def _definitions(history: ReleaseHistory, entry: Announcement) -> Sequence[Workf
         if versions := history.versions_of(candidate.digest):
             return [version.definition for version in versions]
     folder = find_project()
-    return [] if folder is None else [workflow.compile() for workflow in load_workflows(folder)]
+    try:
+        return [] if folder is None else [workflow.compile() for workflow in load_workflows(folder)]
+    except ConfigError as error:  # for example, its dependencies are not installed here
+        print_note(f"The project's workflows do not load: {error.detail}")
+        return []
 
 
 def _versions_text(history: ReleaseHistory, entry: Announcement) -> str:

@@ -22,6 +22,7 @@ from hourglass.cli.common.arguments import fetch_execution_workflow
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
 from hourglass.operations.arguments import resolve_phase
@@ -42,7 +43,7 @@ from hourglass.workflow.approval_encoding import (
 )
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.definition_warnings import leaf_conditions
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
+from hourglass.workflow.identifiers import Address, Digest, ExecutionId, PhaseIndex, Round, Tick
 from hourglass.workflow.trigger_conditions import ChainEvent, DynamicCondition, MultiSig
 from hourglass.workflow.trigger_encoding import decode, encode_log
 from hourglass.workflow.trigger_rules import approvers, build_trigger_data, chain_events, negated_approvers
@@ -244,6 +245,7 @@ async def _verify_wallet_approval(
     digest, approval = approval_digest(_approval_slot(chain, target)), normalize_signature(wallet.signature)
     recovered = recover_signer(digest, approval)
     advice = f"Sign the output of --typed-data for attempt {target.view.attempt}, as typed data (EIP-712)."
+    _reject_prefixed_signature(target, digest, approval, advice)
     signer = wallet.signer or recovered
     if signer is None:
         raise invalid_config_error(
@@ -266,6 +268,20 @@ async def _verify_wallet_approval(
             f"Contract {signer} did not accept --signature (ERC-1271, within {APPROVAL_GAS:,} gas). {advice}"
         )
     return signer, approval
+
+
+def _reject_prefixed_signature(target: _TargetPhase, digest: Digest, signature: bytes, advice: str) -> None:
+    """Raise ConfigError if an approver signed the digest as a message (EIP-191), as `personal_sign` does."""
+    listed = {signer for condition in multisig_conditions(target.definition) for signer in condition.signers}
+    for message in (bytes(digest), f"0x{digest.hex()}".encode()):
+        prefixed = keccak(b"\x19Ethereum Signed Message:\n%d%b" % (len(message), message))
+        if (signer := recover_signer(Digest(prefixed), signature)) in listed:
+            error = ConfigError(
+                Reason.UNAUTHORIZED,
+                f"{signer} signed the approval with Ethereum's message prefix (EIP-191), which the contract rejects.",
+            )
+            error.advice = advice
+            raise error
 
 
 def _require_signer(target: _TargetPhase, signer: Address, advice: str = "") -> None:
