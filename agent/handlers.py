@@ -199,7 +199,13 @@ class Handlers:
         if tick and snapshot.schedule.keeps_latest:
             streamed = decode_stream_observations(observations)
             observations = as_tick_observations(streamed, sum(weight for _, weight in observations))
-        reduction = Reduction(view.definition_hash, proposal.slot.phase_index, snapshot.phase, observations, proposal.slot.execution_id)
+        reduction = Reduction(
+            view.definition_hash,
+            proposal.slot.phase_index,
+            snapshot.phase,
+            observations,
+            proposal.slot.execution_id,
+        )
         value = await self._performer_for(snapshot).reduce(reduction, REDUCE_TIMEOUT_S)
         # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.
         _require_max_size(value, snapshot.schedule.max_value_bytes if tick else MAX_RESULT_BYTES)

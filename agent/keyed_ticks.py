@@ -60,8 +60,12 @@ class KeyedTicks:
     def record_dropped(self, slot: ObservationSlot, explanation: str) -> None:
         """Log why items were dropped from a tick, and keep the explanation for the tick's observation."""
         if self._repeated.count_if_due((slot.execution_id, slot.phase_index)):
-            log.warning("handler", line=explanation, execution=slot.execution_id.hex(), phase=slot.phase_index)
-        self._dropped.put_most_recent(slot, hide_paths(redact_for_publication(explanation))[:MAX_DETAIL_CHARACTERS])
+            log.warning(
+                "handler", line=explanation, execution=slot.execution_id.hex(), phase=slot.phase_index
+            )
+        self._dropped.put_most_recent(
+            slot, hide_paths(redact_for_publication(explanation))[:MAX_DETAIL_CHARACTERS]
+        )
 
     def attach_dropped(self, observation: Observation) -> Observation:
         """Return the observation with the explanation of its dropped items, if it has any."""

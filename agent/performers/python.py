@@ -361,7 +361,9 @@ class PythonPerformer:
             await self._log_traceback(request, response, failure)
         raise failure
 
-    async def _log_traceback(self, request: Mapping[str, Any], response: Response, error: HandlerError) -> None:
+    async def _log_traceback(
+        self, request: Mapping[str, Any], response: Response, error: HandlerError
+    ) -> None:
         """Log an exception as one record. Confined code pays for it as for its output."""
         if self.confinement is not None:
             if (budget := self.confinement.quota.log_lines).debt_s:

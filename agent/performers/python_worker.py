@@ -212,7 +212,9 @@ def _encode_keyed(values: object) -> bytes:
         if not kept:
             raise
     if problems:
-        DROPPED_KEYS.set(f"Left out {len(problems)} of {len(values)} keys: {' '.join(problems[:MAX_REPORTED_KEYS])}")
+        DROPPED_KEYS.set(
+            f"Left out {len(problems)} of {len(values)} keys: {' '.join(problems[:MAX_REPORTED_KEYS])}"
+        )
     return KEYED.encode(kept)
 
 
@@ -463,9 +465,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
         if options.get("provided") is not None:
             hide_other_modules(options["provided"])
     sources = track_source_hashes(specs, import_paths)
-    LIBRARIES[:] = [
-        path for path in import_paths if not any(Path(spec).absolute().is_relative_to(path) for spec in specs)
-    ]
+    LIBRARIES[:] = _library_paths(specs, import_paths)
     try:
         workflows = [load_for_handlers(spec) for spec in specs]
         if any(workflow.hosts for workflow in workflows):
@@ -521,6 +521,13 @@ def _exit_if_threads_exhausted(threads: HandlerThreadPool) -> None:
         )
         faulthandler.dump_traceback(sys.stdout)
         os.killpg(0, signal.SIGKILL)
+
+
+def _library_paths(specs: list[str], import_paths: list[str]) -> list[str]:
+    """Return the import paths that contain no workflow."""
+    return [
+        path for path in import_paths if not any(Path(spec).absolute().is_relative_to(path) for spec in specs)
+    ]
 
 
 def _standard_library_paths() -> list[str]:

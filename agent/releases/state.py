@@ -17,8 +17,8 @@ from agent.releases.retries import Retries
 from hourglass.chain.releases import Announcement
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
-from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.host_paths import hide_paths
+from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.redaction import ConfinedText, redact, redact_for_publication
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus

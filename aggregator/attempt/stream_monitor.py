@@ -193,7 +193,9 @@ class StreamMonitor:
             return
         self._operators[operator].empty_at = now
         since = now - self._limit_s
-        idle = [name for name, known in self._operators.items() if known.empty_at >= max(since, known.observed_at)]
+        idle = [
+            name for name, known in self._operators.items() if known.empty_at >= max(since, known.observed_at)
+        ]
         if self._stake_bps(idle) >= self.session.terms.phase.consensus_threshold:
             self._idle_at = now
 

@@ -11,7 +11,9 @@ from hourglass.common.logger import Logger
 WARN_AFTER_S = 1.5
 """Delay before the warning. Keystores with standard parameters take up to a second."""
 CAUSE = "its scrypt or PBKDF2 parameters are expensive, which protects its password, or the machine is busy"
-ADVICE = "If another program wrote it, run `hourglass keys import` to write a keystore with standard parameters."
+ADVICE = (
+    "If another program wrote it, run `hourglass keys import` to write a keystore with standard parameters."
+)
 
 log = Logger()
 

@@ -240,7 +240,9 @@ async def _run_dev_network(
             None if project is None else project.prepare,
         ) as network:
             with link_network_file(network.network_file):
-                logs = {node.name: (node.process.log, node.process.log.stat().st_size) for node in network.agents}
+                logs = {
+                    node.name: (node.process.log, node.process.log.stat().st_size) for node in network.agents
+                }
                 # An event starts nothing before its schedule exists, so create the schedules before the ready line.
                 schedules, descriptions = await _create_schedules(network, served)
                 _print_network_summary(network, served, resolved_plan.sandbox is not None)
@@ -317,7 +319,9 @@ def _print_with_time(message: str) -> None:
 
 
 def _print_handler_text(text: str) -> None:
-    out.print(f"{datetime.now():%H:%M:%S}  {text}", markup=False, emoji=False, highlight=False, soft_wrap=True)
+    out.print(
+        f"{datetime.now():%H:%M:%S}  {text}", markup=False, emoji=False, highlight=False, soft_wrap=True
+    )
 
 
 def _warn(message: str) -> None:

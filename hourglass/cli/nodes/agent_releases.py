@@ -162,7 +162,8 @@ async def _compare(
         found = [
             release
             for release in await _read(settings)
-            if release.announcement.digest.hex().startswith(wanted) and address in (None, release.announcement.creator)
+            if release.announcement.digest.hex().startswith(wanted)
+            and address in (None, release.announcement.creator)
         ]
         if not found:
             raise invalid_config_error(
@@ -245,7 +246,10 @@ def _for_table(row: dict[str, Any]) -> dict[str, Any]:
     added = row["new_permissions"]
     dependencies = [entry for entry in added or () if entry.startswith("dependency ")]
     if len(dependencies) > MAX_LISTED_DEPENDENCIES:
-        added = [*(entry for entry in added if entry not in dependencies), f"{len(dependencies)} dependencies"]
+        added = [
+            *(entry for entry in added if entry not in dependencies),
+            f"{len(dependencies)} dependencies",
+        ]
     return {
         "project": escaped(row["project"]),
         "digest": row["digest"],
