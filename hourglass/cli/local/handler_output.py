@@ -35,12 +35,18 @@ class HandlerOutput:
     def text_for(self, operator: str, record: object, now: float) -> str | None:
         """Return the text to print for a log record, or None if it is a copy or no handler's."""
         match record:
-            case {"event": "handler", "line": str(line), "execution": str(execution), "phase": int(phase)}:
+            case {
+                "event": "handler",
+                "line": str(line),
+                "execution": str(execution),
+                "phase": int(phase),
+                **rest,
+            }:
                 # Operators retry a failing call, and a stream repeats its problem in every tick.
                 if (execution, phase, line) in self._failures:
                     return None
                 self._failures.put_most_recent((execution, phase, line), True)
-                return f"{operator}, execution 0x{execution[:8]}:\n{record.get('traceback', line)}"
+                return f"{operator}, execution 0x{execution[:8]}:\n{rest.get('traceback', line)}"
             case {"event": "handler", "line": str(line)}:
                 at, counts = self._lines.get(line) or (now, Counter[str]())
                 if now - at > COPY_WINDOW_S:
