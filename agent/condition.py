@@ -16,7 +16,7 @@ from agent.read_point import ReadBlock, attempt_start_read_point, earliest_satis
 from agent.remote_deliveries import AlwaysDelivered
 from agent.view_conditions import ViewCalls
 from hourglass.certificate.digests import approval_digest
-from hourglass.chain.approvals import verified_approvals
+from hourglass.chain.approvals import explain_prefixed_approval, verified_approvals
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
@@ -122,6 +122,10 @@ async def evaluate_condition(
             return met
     except TriggerDataError as error:
         return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}: {error}.")
+    if listed := approvers(condition):
+        invalid = (approval for approval in watched or () if approval not in approvals)
+        if prefixed := explain_prefixed_approval(invalid, facts.approval_digest, listed):
+            return Rejection(Reason.CONDITION_UNMET, f"{prefixed} {waiting_text}.")
     return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
 
 

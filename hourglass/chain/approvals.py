@@ -3,18 +3,32 @@
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable
+from itertools import islice
 
 from hourglass.certificate.ecdsa import recover_signer
+from hourglass.common.keccak import keccak
 from hourglass.workflow.approval_encoding import decode_contract_approval, normalize_signature
 from hourglass.workflow.identifiers import Address, Digest
 
 MAX_CHECKS_PER_ACCOUNT = 4
 """Maximum number of RPC signature checks per contract account in one list of approvals."""
+MAX_EXPLAINED = 4
+"""The number of invalid approvals that are examined for a cause. Each costs two signature recoveries."""
 RECOVERIES_PER_STEP = 16
 """Number of signatures to verify before letting other asyncio tasks run. This many take about a millisecond."""
 
 CheckContract = Callable[[Digest, Address, bytes], Awaitable[bool]]
 """A function that checks a contract account's approval at a fixed block. See `Chain.is_contract_approval_valid`."""
+
+
+def explain_prefixed_approval(approvals: Iterable[bytes], digest: Digest, listed: Collection[Address]) -> str:
+    """Return a sentence if an approver signed the digest as a message, as `personal_sign` does. Else return ""."""
+    for approval in islice(approvals, MAX_EXPLAINED):
+        for message in (bytes(digest), f"0x{digest.hex()}".encode()):
+            prefixed = Digest(keccak(b"\x19Ethereum Signed Message:\n%d%b" % (len(message), message)))
+            if (signer := recover_signer(prefixed, normalize_signature(approval))) in listed:
+                return f"{signer} signed with Ethereum's message prefix (EIP-191), which makes the approval invalid."
+    return ""
 
 
 async def verified_approvals(

@@ -10,7 +10,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from types import ModuleType
 
-from hourglass.project.contract_addresses import ADDRESSES, requested_contracts
+from hourglass.project.contract_addresses import ADDRESSES, CHAIN, LOCAL_CHAIN, requested_contracts
 from hourglass.workflow.authoring import Workflow
 
 
@@ -107,4 +107,8 @@ class _AliasLoader(Loader):
 
 def _snapshot_module_inputs(path: Path, contracts: frozenset[tuple[Path, str]]) -> object:
     files = (path, *sorted({folder / ADDRESSES for folder, _ in contracts}))
-    return dict(os.environ), [file.read_bytes() if file.is_file() else None for file in files]
+    # Connecting to a network sets the chain, which affects only the addresses of contracts.
+    chain = os.environ.get(CHAIN, str(LOCAL_CHAIN)) if contracts else ""
+    return dict(os.environ) | {CHAIN: chain}, [
+        file.read_bytes() if file.is_file() else None for file in files
+    ]

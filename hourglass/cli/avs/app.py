@@ -90,7 +90,7 @@ async def apply(
         remaining = await applier.run(planned)
         written = {}
         if await _is_launched(deployment):
-            outputs.write_network_file(network_file, deployment)
+            outputs.write_network_file(network_file, deployment, invitation)
             outputs.write_invitation(invitation, deployment)
             written = {"network file": str(network_file), "invitation": str(invitation)}
     if key is not None:

@@ -1,5 +1,6 @@
 """Writes the files that `hourglass avs apply` produces: the record, the network file and the invitation."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
 from hourglass.bus.server_files import write_atomically
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig, TransactionsConfig
+from hourglass.errors import ConfigError
 from hourglass.settings.loading import read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS
@@ -87,13 +89,25 @@ def read_network_settings(path: Path, deployment: AvsDeployment) -> dict[str, An
     return dict(settings)
 
 
-def write_network_file(path: Path, deployment: AvsDeployment) -> None:
+def write_network_file(path: Path, deployment: AvsDeployment, invitation: Path) -> None:
     """Write the network file, keeping the settings that the AVS file does not determine. Raises ConfigError."""
     before = read_network_settings(path, deployment)
-    settings = network_settings(deployment, before)
+    moved = before if deployment.config.bus is None else without_invited_bus_url(before, invitation)
+    settings = network_settings(deployment, moved)
     if settings != before:
         # RPC URLs often contain API keys.
         _write(path, NETWORK_HEADER, settings, is_secret=True)
+
+
+def without_invited_bus_url(settings: dict[str, Any], invitation: Path) -> dict[str, Any]:
+    """Remove a bus URL that the previous run wrote, as its invitation shows. A URL that the user chose stays."""
+    with suppress(ConfigError, LookupError, TypeError):
+        invited: Any = read_raw_settings(invitation).values
+        if settings["bus"]["url"] == invited["bus"]["url"]:
+            return settings | {
+                "bus": {name: value for name, value in settings["bus"].items() if name != "url"}
+            }
+    return settings
 
 
 def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[str, Any]:

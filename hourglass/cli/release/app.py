@@ -188,7 +188,8 @@ async def rollback(
         str | None, typer.Argument(help=f"{DIGEST_HELP} Default: the previous release.")
     ] = None,
     project: Annotated[
-        str | None, typer.Option(help="The project to roll back, if the account has published several.")
+        str | None,
+        typer.Option(help="The project to roll back. Default: the only one, or the current folder's."),
     ] = None,
     wait: WaitOption = True,
     timeout_s: TimeoutOption = 600.0,

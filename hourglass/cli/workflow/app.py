@@ -21,6 +21,7 @@ from hourglass.cli.common.arguments import (
     parse_payload,
     require_latest_workflow,
 )
+from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
@@ -44,7 +45,14 @@ MaxFeeOption = Annotated[
 
 @app.command()
 async def validate(
-    spec: WorkflowSpecArgument,
+    spec: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="[MODULE:NAME]",
+            help="The workflow to load, as MODULE:NAME or FILE.py:NAME. Default: the project's workflows.",
+            autocompletion=complete_workflows,
+        ),
+    ] = None,
     trigger_source: Annotated[
         list[str] | None,
         typer.Option(
@@ -83,12 +91,32 @@ async def validate(
         tuple(map(parse_address_argument, trigger_source or ())),
         load_network_if_any(network),
     )
-    report = await await_with_progress("Checking", review_workflow(spec, triggers, creator, network_config))
-    if output is Format.json:
-        typer.echo(json.dumps(as_json(report), indent=2))
-    else:
-        print_review(report)
-    raise typer.Exit(Exit.FAILED if report.count("error") else Exit.FINE)
+    errors = 0
+    for each in _project_specs(output) if spec is None else (spec,):
+        report = await await_with_progress(
+            "Checking", review_workflow(each, triggers, creator, network_config)
+        )
+        errors += report.count("error")
+        if output is Format.json:
+            typer.echo(json.dumps(as_json(report), indent=2))
+        else:
+            print_review(report)
+    raise typer.Exit(Exit.FAILED if errors else Exit.FINE)
+
+
+def _project_specs(output: Format) -> tuple[str, ...]:
+    """Return the workflows of the current project. Raises ConfigError."""
+    from hourglass.operations.project.settings import find_project, load_project
+
+    folder = find_project()
+    specs = () if folder is None else load_project(folder).specs(folder)
+    if not specs:
+        raise invalid_config_error(
+            "No project here lists a workflow: name one as MODULE:NAME or FILE.py:NAME."
+        )
+    if len(specs) > 1 and output is Format.json:
+        raise invalid_config_error(f"JSON output describes one workflow: name one of {', '.join(specs)}.")
+    return specs
 
 
 app.command()(graph)

@@ -54,7 +54,7 @@ async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: fl
     completed = view.status is ExecutionStatus.COMPLETED
     result = await last_result(chain, view) if completed else {"result": ""}
     if output is Format.table:
-        result = {**result, "result": format_result(result["result"])}
+        result = {**result, "result": format_result(result["result"], is_whole=True)}
     show_record(output, {"execution": execution_hex, "status": view.status.name, **result})
     if view.status is ExecutionStatus.FAILED:
         print_note(f"→ hourglass why {execution_hex}")

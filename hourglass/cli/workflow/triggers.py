@@ -12,7 +12,7 @@ from typing import Any
 from hourglass.certificate.digests import approval_digest, approval_typed_data
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.slots import Slot
-from hourglass.chain.approvals import verified_approvals
+from hourglass.chain.approvals import explain_prefixed_approval, verified_approvals
 from hourglass.chain.calls import Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
@@ -22,7 +22,6 @@ from hourglass.cli.common.arguments import fetch_execution_workflow
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
 from hourglass.operations.arguments import resolve_phase
@@ -43,7 +42,7 @@ from hourglass.workflow.approval_encoding import (
 )
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.definition_warnings import leaf_conditions
-from hourglass.workflow.identifiers import Address, Digest, ExecutionId, PhaseIndex, Round, Tick
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 from hourglass.workflow.trigger_conditions import ChainEvent, DynamicCondition, MultiSig
 from hourglass.workflow.trigger_encoding import decode, encode_log
 from hourglass.workflow.trigger_rules import approvers, build_trigger_data, chain_events, negated_approvers
@@ -185,13 +184,17 @@ async def _build_trigger_data(
     valid = await verified_approvals(
         approvals, digest, approvers(condition), chain.is_contract_approval_valid
     )
+    prefixed = ""
     if ignored := set(map(normalize_signature, approvals)) - valid.keys():
         cause = f"not a listed approver's for attempt {target.view.attempt}, or a duplicate."
         if any(map(decode_contract_approval, ignored)) and not await supports_contract_approvals(chain):
             cause = KEYS_ONLY_MESSAGE
-        print_note(f"Ignored {len(ignored)} of {len(approvals)} approvals: {cause}")
+        prefixed = explain_prefixed_approval(sorted(ignored), digest, approvers(condition))
+        print_note(f"Ignored {len(ignored)} of {len(approvals)} approvals: {prefixed or cause}")
     price = None if given.price is None else _encode_price(given.price)
     data = build_trigger_data(condition, price, tuple(valid), logs.get, valid.get)
+    if prefixed and not await _would_trigger(payer, target, data):
+        raise _prefix_error(prefixed)
     contracts = [
         approval
         for approval, signer in valid.items()
@@ -245,7 +248,9 @@ async def _verify_wallet_approval(
     digest, approval = approval_digest(_approval_slot(chain, target)), normalize_signature(wallet.signature)
     recovered = recover_signer(digest, approval)
     advice = f"Sign the output of --typed-data for attempt {target.view.attempt}, as typed data (EIP-712)."
-    _reject_prefixed_signature(target, digest, approval, advice)
+    listed = {signer for condition in multisig_conditions(target.definition) for signer in condition.signers}
+    if prefixed := explain_prefixed_approval([approval], digest, listed):
+        raise _prefix_error(prefixed)
     signer = wallet.signer or recovered
     if signer is None:
         raise invalid_config_error(
@@ -270,18 +275,10 @@ async def _verify_wallet_approval(
     return signer, approval
 
 
-def _reject_prefixed_signature(target: _TargetPhase, digest: Digest, signature: bytes, advice: str) -> None:
-    """Raise ConfigError if an approver signed the digest as a message (EIP-191), as `personal_sign` does."""
-    listed = {signer for condition in multisig_conditions(target.definition) for signer in condition.signers}
-    for message in (bytes(digest), f"0x{digest.hex()}".encode()):
-        prefixed = keccak(b"\x19Ethereum Signed Message:\n%d%b" % (len(message), message))
-        if (signer := recover_signer(Digest(prefixed), signature)) in listed:
-            error = ConfigError(
-                Reason.UNAUTHORIZED,
-                f"{signer} signed the approval with Ethereum's message prefix (EIP-191), which the contract rejects.",
-            )
-            error.advice = advice
-            raise error
+def _prefix_error(detail: str) -> ConfigError:
+    error = ConfigError(Reason.CONDITION_UNMET, detail)
+    error.advice = "Sign the output of `hourglass workflow approve --typed-data` as typed data (EIP-712)."
+    return error
 
 
 def _require_signer(target: _TargetPhase, signer: Address, advice: str = "") -> None:

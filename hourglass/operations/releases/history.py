@@ -1,6 +1,6 @@
 """Reads from the chain which releases a creator has announced, and which workflow versions run each release."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -70,6 +70,16 @@ class ReleaseHistory:
                 f"{quoted(text)}: see `hourglass release list`."
             )
         return matches[0]
+
+    def project_of(self, workflows: Collection[str]) -> str | None:
+        """Return the project of the latest release that one of the named workflows has run, or None."""
+        projects = {entry.digest: entry.project for entry in self.announcements}
+        digests = (
+            release_of(each.definition)
+            for each in reversed(self.versions)
+            if each.definition.name in workflows
+        )
+        return next((projects[digest] for digest in digests if digest in projects), None)
 
     def rollback_target(self, project: str | None) -> Announcement:
         """Return the release that a rollback selects by default. Raises ConfigError.

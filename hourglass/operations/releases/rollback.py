@@ -1,13 +1,17 @@
 """Registers an earlier release again. Its definitions and consumers come from the chain, so none of its code runs."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TypeVar
 
+from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.payer import Payer
+from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
+from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.operations.releases.waiting import announce_restarts
@@ -28,6 +32,10 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
     history = await payer.progress.during(
         "Reading the releases", read_history(releases, payer.address, payer.progress)
     )
+    if digest is None and project is None and len({entry.project for entry in history.announcements}) > 1:
+        with suppress(HourglassError):  # A rollback must not depend on the files, which may be broken.
+            if (folder := payer.project or find_project()) is not None:
+                project = history.project_of([workflow.name for workflow in load_workflows(folder)])
     target = history.rollback_target(project) if digest is None else history.find(digest)
     versions = {version.definition.name: version for version in history.versions_of(target.digest)}
     if not versions:

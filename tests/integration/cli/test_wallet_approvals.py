@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import yaml
 from eth_account import Account
+from eth_account.messages import encode_defunct
 from released_machines import put_behind_proxy
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
@@ -212,3 +213,17 @@ async def test_an_approval_that_forbids_the_trigger_is_never_left_out(shared_cha
         with pytest.raises(RevertedError, match="TriggerNotMet"):
             await network.trigger(execution, veto["approval"], approval)
         await network.trigger(execution, approval)
+
+
+async def test_an_approval_with_the_message_prefix_is_rejected_with_its_cause(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with opened(shared_chain, tmp_path) as network:
+        execution = await network.world.register_and_execute(gate(KEYS[0]))
+        message = encode_defunct(primitive=bytes(await network.approve_on_chain(execution)))
+        signature = "0x" + bytes(Account.sign_message(message, SECRETS[0]).signature).hex()
+        with pytest.raises(ConfigError, match="EIP-191"):
+            await network.run("approve", execution, "--signature", signature)
+        with pytest.raises(ConfigError, match="EIP-191") as rejected:
+            await network.trigger(execution, signature)
+        assert "--typed-data" in rejected.value.advice

@@ -120,3 +120,7 @@ def test_project_label_fits_the_contract() -> None:
     assert project_label(None, "prix du café") == "prix-du-caf-"
     with pytest.raises(ConfigError, match="without spaces"):
         project_label("my shop", "shop")
+
+
+def test_the_workflows_of_a_folder_identify_their_project() -> None:
+    assert [history("AxBy").project_of([name]) for name in ("shop", "feed", "new")] == ["shop", "feed", None]

@@ -206,3 +206,14 @@ def test_command_reloads_a_file_after_its_source_or_addresses_change(tmp_path: P
     (tmp_path / "addresses.json").write_text(json.dumps({"31337": {"Till": address}}))
     assert load_workflow(path).name == address
     assert load_workflow(module(tmp_path, "w = Workflow('edited')")).name == "edited"
+
+
+@pytest.mark.parametrize("name", ["'w'", "str(contract_address('Till'))"])
+def test_connecting_to_a_local_network_does_not_execute_a_file_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    monkeypatch.delenv("HOURGLASS_PROJECT_CHAIN", raising=False)
+    path = module(tmp_path, f"from hourglass import contract_address\nw = Workflow({name})\n")
+    first = load_workflow(path)
+    monkeypatch.setenv("HOURGLASS_PROJECT_CHAIN", "31337")
+    assert load_workflow(path) is first
