@@ -43,7 +43,7 @@ from hourglass.project.provided_modules import hide_other_modules
 from hourglass.project.shadowed_modules import ShadowGuard
 from hourglass.project.tracebacks import first_leaf, format_frames, format_traceback, own_frames
 from hourglass.project.workflow_files import load_for_handlers
-from hourglass.reasons import Reason
+from hourglass.reasons import Fault, Reason
 from hourglass.workflow.authored_phase import ConditionCache, Phase, call_when_function
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import (
@@ -160,6 +160,8 @@ def _as_handler_error(code: Any) -> Iterator[None]:
         if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
             raise  # the worker cancelled this task; the error did not originate in the handler
         if isinstance(error, ChainReadError | HttpRefusedError):
+            if error.reason.fault is not Fault.NOBODY:
+                error.frames = format_frames(error, code, LIBRARIES)
             raise
         raise _code_error(Reason.HANDLER_FAILED, error, code) from error
 
@@ -371,13 +373,14 @@ async def handle_request(workflows: list[Workflow], request: Message, call_agent
             case _:
                 value = await perform(workflow, request, chain)
         _check_size(value)
-    except CodeError as error:
+    except HandlerError as error:
+        cause = error.__cause__ if isinstance(error, CodeError) else None
         return {
             "id": request["id"],
             "reason": error.reason.code,
             "detail": error.detail[: 2 * MAX_ERROR_LENGTH],
             "frames": error.frames[:MAX_ERROR_LENGTH],
-            "traceback": format_traceback(error.__cause__ or error)[:MAX_ERROR_LENGTH],
+            "traceback": "" if cause is None else format_traceback(cause)[:MAX_ERROR_LENGTH],
         }
     except HourglassError as error:
         return {

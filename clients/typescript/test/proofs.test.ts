@@ -24,6 +24,11 @@ test("trees have the vectors' IDs and roots", () => {
   }
 });
 
+test("an ID is the same key with and without 0x", () => {
+  const bare = "ab".repeat(32);
+  assert.deepEqual([keyId(bare), keyId(`0x${bare}`)], [`0x${bare}`, `0x${bare}`]);
+});
+
 for (const one of cases) {
   test(`vector: ${one.name}`, () => {
     const [proof, source, table] = [decodeProof(one.proof, one.curve), sourceOf(one.curve), tables[one.curve]];

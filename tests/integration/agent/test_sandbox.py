@@ -13,6 +13,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -555,3 +556,51 @@ async def test_rpc_error_of_a_handlers_read_is_withheld(start: Start) -> None:
     assert caught.value.reason is Reason.ENDPOINT_REFUSED
     assert "mock-key" not in caught.value.detail
     assert error.detail in [entry.get("detail") for entry in logs]
+
+
+FAILING = """
+import helper
+from hourglass import Context, Workflow
+w = Workflow("w")
+@w.immediate(operator_set=1, threshold="67%", timeout=60)
+async def act(ctx: Context) -> int:
+    try:
+        helper.parse("private text")
+    except ValueError as error:
+        return helper.read()
+"""
+HELPER = """import json, pathlib
+def parse(text):
+    return json.loads(text)
+def read():
+    return pathlib.Path(__file__).with_name("missing.csv").read_text()
+"""
+
+
+async def test_a_release_reports_its_own_frames_and_none_of_the_operator_s_paths(tmp_path: Path) -> None:
+    folder = tmp_path / "an operator" / "code"
+    folder.mkdir(parents=True)
+    (folder / "workflow.py").write_text(FAILING)
+    (folder / "helper.py").write_text(HELPER)
+    confinement = Confinement((folder,), directory=folder)
+    start = partial(
+        PythonPerformer.start, [str(folder / "workflow.py")], {}, confinement=confinement, release=bytes(32)
+    )
+    async with start() as performer:
+        with pytest.raises(HandlerError) as failed:
+            await performer.perform(call(performer), TIMEOUT_S)
+    assert failed.value.frames.splitlines() == [
+        "workflow.py, line 8, in act",
+        "helper.py, line 3, in parse",
+        "JSONDecodeError, which led to:",
+        "workflow.py, line 10, in act",
+        "helper.py, line 5, in read",
+    ]
+    assert "'missing.csv'" in failed.value.detail
+    assert failed.value.detail.endswith("(helper.py, line 5)")
+    (folder / "helper.py").write_text(HELPER + "read()\n")
+    with pytest.raises(ExceptionGroup) as unloaded:
+        async with start():
+            pass
+    assert unloaded.group_contains(ConfigError, match="helper.py, line 5")
+    assert not unloaded.group_contains(ConfigError, match="an operator")

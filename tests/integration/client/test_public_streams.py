@@ -153,6 +153,12 @@ async def test_subscriber_resumes_after_its_last_event_unless_it_is_far_behind()
         assert await seconds_of(resumed, 3) == [98, 99, 100]
 
 
+async def test_a_repeated_keys_parameter_returns_every_key() -> None:
+    async with serving() as served:
+        served.publish(0)
+        assert (await served.json(f"{NAMED}/latest?keys=K0&keys=K1"))["values"].keys() == {"K0", "K1"}
+
+
 async def test_past_values_are_proven_within_the_retention() -> None:
     async with serving(retention_s=100) as served:
         served.publish(*(second for second in range(0, 201, 2) if second != 150), interval=2)

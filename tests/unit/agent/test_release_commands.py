@@ -73,3 +73,9 @@ async def test_release_that_nobody_could_read_is_no_baseline(folder: CreatorFold
     assert (await agent_releases._read(None))[1].baseline is None
     folder.write_decision(OLD.digest, Decision.APPROVED)
     assert (await agent_releases._read(None))[1].baseline.digest == OLD.digest
+
+
+@pytest.mark.usefixtures("folder")
+async def test_review_takes_the_short_digest_that_publish_prints(capsys: pytest.CaptureFixture[str]) -> None:
+    await agent_releases.review(f"0x{NEW.digest.hex()[:12]}", None, None, Format.json)
+    assert NEW.digest.hex() in capsys.readouterr().out
