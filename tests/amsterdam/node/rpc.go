@@ -125,6 +125,10 @@ func (c *chain) tell(r *request) (any, error) {
 	case "eth_getCode":
 		return hexutil.Encode(c.state.GetCode(r.address(0))), nil
 	case "eth_getStorageAt":
+		// Refuse as a pruned node does: the newest value would make an aggregator miscount executions.
+		if strings.HasPrefix(r.text(2), "0x") && r.number(2) != uint64(len(c.blocks)-1) {
+			return nil, &refusal{Code: -32000, Message: "missing trie node: only the newest state is kept"}
+		}
 		return c.state.GetState(r.address(0), r.hash(1)), nil
 	case "eth_getTransactionCount":
 		if r.text(1) == "pending" {
