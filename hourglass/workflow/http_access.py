@@ -1,6 +1,7 @@
 """A handler's access to HTTP. Importing this module does not import httpx, which most commands do not need."""
 
-from typing import TYPE_CHECKING
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
 
 from hourglass.reasons import Reason
 from hourglass.workflow.http import HttpChannel, HttpRefusedError
@@ -8,29 +9,29 @@ from hourglass.workflow.permissions import placeholder_for
 
 if TYPE_CHECKING:
     import httpx
+    import httpx2  # type: ignore[import-not-found, unused-ignore]
 
 
 class HttpSession:
-    """Creates the HTTP client of one handler call on first use."""
+    """Creates the HTTP clients of one handler call on first use."""
 
-    __slots__ = ("_channel", "_client")
+    __slots__ = ("_channel", "_clients")
 
     def __init__(self, channel: HttpChannel) -> None:
         self._channel = channel
-        self._client: httpx.AsyncClient | None = None
+        self._clients: dict[str, httpx.AsyncClient] = {}
 
-    @property
-    def client(self) -> "httpx.AsyncClient":
-        """The HTTP client. Its cookies and default headers are discarded when the handler returns."""
-        if self._client is None:
-            from hourglass.workflow.http_client import AgentClient
+    def get_client(self, library: str) -> "httpx.AsyncClient":
+        """Return the client of "httpx" or "httpx2". Its cookies and default headers last until the handler returns."""
+        if library not in self._clients:
+            from hourglass.workflow.http_client import client_type
 
-            self._client = AgentClient(self._channel)
-        return self._client
+            self._clients[library] = client_type(import_module(library))(self._channel)
+        return self._clients[library]
 
 
 class HttpAccess:
-    """The `http` and `secret` members of `Context` and `TaskContext`."""
+    """The `http`, `httpx2` and `secret` members of `Context` and `TaskContext`."""
 
     __slots__ = ()
     http_session: HttpSession | None
@@ -47,9 +48,25 @@ class HttpAccess:
             HttpRefusedError: HTTP is unavailable: in a context that was sent to another process, or in a test without
                 `http=`.
         """
+        return self._require_http_session().get_client("httpx")
+
+    @property
+    def httpx2(self) -> "httpx2.AsyncClient":
+        """An `httpx2.AsyncClient` that works like `http`, for SDKs that require httpx2, such as Anthropic's.
+
+        The client raises httpx2's exceptions, and shares no cookies or default headers with `http`.
+
+        Raises:
+            HttpRefusedError: HTTP is unavailable, as for `http`.
+            ModuleNotFoundError: httpx2 is not among the project's dependencies. An SDK that requires it installs it.
+        """
+        client: Any = self._require_http_session().get_client("httpx2")
+        return client  # type: ignore[no-any-return, unused-ignore]
+
+    def _require_http_session(self) -> HttpSession:
         if self.http_session is None:
             raise HttpRefusedError(Reason.NO_HTTP)
-        return self.http_session.client
+        return self.http_session
 
     def secret(self, name: str) -> str:
         """Return a placeholder for a secret, for use in a `ctx.http` request. The agent replaces the placeholder with

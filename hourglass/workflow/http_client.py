@@ -1,10 +1,13 @@
-"""The httpx client behind `ctx.http`.
+"""The clients behind `ctx.http` and `ctx.httpx2`.
 
-The client runs in the handler's process, where the handler could bypass its checks. The agent therefore does not rely
+A client runs in the handler's process, where the handler could bypass its checks. The agent therefore does not rely
 on these checks.
 """
 
-from typing import Self
+from collections.abc import AsyncIterable, Callable
+from functools import cache
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, Self
 
 import httpx
 
@@ -30,81 +33,107 @@ credentials such as `X-API-Key`.
 """
 
 
-class RefusedRequestError(HttpRefusedError, httpx.TransportError):
-    """An `HttpRefusedError` that httpx and SDKs treat as a transport error."""
+@cache
+def client_type(library: ModuleType) -> Callable[[HttpChannel], httpx.AsyncClient]:
+    """Return a subclass of the library's `AsyncClient` that sends all requests through the agent.
 
-    def __init__(self, reason: Reason, detail: str = "") -> None:
-        # The constructors of the two base classes have incompatible signatures.
-        Exception.__init__(self, reason, detail)
-        self.reason, self.detail, self.advice = reason, detail, reason.advice
-        self._request = None
-
-
-class AgentTransport(httpx.AsyncBaseTransport):
-    """Sends each request to the agent, and returns the complete response."""
-
-    def __init__(self, channel: HttpChannel) -> None:
-        self._channel = channel
-
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Have the agent perform one request. Raises `httpx.TransportError`."""
-        url, headers = str(request.url), _headers_of(request)
-        if request.extensions[ORIGIN] is None and PLACEHOLDER.search(url):
-            raise RefusedRequestError(
-                Reason.SECRET_NOT_ALLOWED,
-                "After a redirect to another origin, a URL may not contain a secret.",
-            )
-        size = len(request.method) + len(url) + sum(len(name) + len(value) for name, value in headers)
-        if size > MAX_HEAD_BYTES or len(headers) > MAX_HEADERS:
-            raise RefusedRequestError(
-                Reason.HTTP_LIMIT_EXCEEDED,
-                f"The URL and {len(headers)} headers have {size:,} bytes; the limits are {MAX_HEADERS} headers and "
-                f"{MAX_HEAD_BYTES:,} bytes.",
-            )
-        timeout_s = request.extensions.get("timeout", {}).get("read")
-        retries = request.extensions.get("retries")
-        reply = await self._channel(
-            [request.method, url, headers, await _body_of(request), timeout_s, retries]
-        )
-        if "status" in reply:
-            return httpx.Response(
-                reply["status"],
-                headers=[(name, value) for name, value in reply["headers"]],
-                stream=httpx.ByteStream(reply["body"]),
-            )
-        reason = reason_by_code(reply["reason"]) or Reason.HANDLER_FAILED
-        if reason is Reason.HTTP_TIMED_OUT:
-            raise httpx.ReadTimeout(reply["detail"])
-        if reason is Reason.HTTP_UNREACHABLE:
-            raise httpx.ConnectError(reply["detail"])
-        if reason is Reason.HTTP_FAILED:
-            raise httpx.ReadError(reply["detail"])
-        raise RefusedRequestError(reason, reply["detail"])
-
-
-class AgentClient(httpx.AsyncClient):
-    """An httpx client that sends all requests through the agent.
-
-    Closing the client has no effect. The handler can therefore still use it after an SDK has closed it.
+    `library` is httpx or its fork httpx2. They have one API but share no classes, and SDKs check a client's class.
     """
+    if TYPE_CHECKING:
+        http = httpx
+    else:
+        http = library
+    network_errors = {
+        Reason.HTTP_TIMED_OUT: http.ReadTimeout,
+        Reason.HTTP_UNREACHABLE: http.ConnectError,
+        Reason.HTTP_FAILED: http.ReadError,
+    }
 
-    def __init__(self, channel: HttpChannel) -> None:
-        super().__init__(
-            transport=AgentTransport(channel),
-            trust_env=False,
-            timeout=DEFAULT_TIMEOUT_S,
-            follow_redirects=True,
-            max_redirects=MAX_REDIRECTS,
+    class RefusedRequestError(HttpRefusedError, http.TransportError):
+        """An `HttpRefusedError` that the library and SDKs treat as a transport error."""
+
+        __qualname__ = "RefusedRequestError"
+
+        def __init__(self, reason: Reason, detail: str = "") -> None:
+            # The constructors of the two base classes have incompatible signatures.
+            Exception.__init__(self, reason, detail)
+            self.reason, self.detail, self.advice = reason, detail, reason.advice
+            self._request = None
+
+    class AgentTransport(http.AsyncBaseTransport):
+        """Sends each request to the agent, and returns the complete response."""
+
+        def __init__(self, channel: HttpChannel) -> None:
+            self._channel = channel
+
+        async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+            reply = await _send(request, self._channel)
+            if "status" in reply:
+                headers = [(name, value) for name, value in reply["headers"]]
+                return http.Response(reply["status"], headers=headers, stream=http.ByteStream(reply["body"]))
+            reason = reason_by_code(reply["reason"]) or Reason.HANDLER_FAILED
+            if reason in network_errors:
+                raise network_errors[reason](reply["detail"])
+            raise RefusedRequestError(reason, reply["detail"])
+
+    class AgentClient(http.AsyncClient):
+        """Closing this client has no effect, so the handler can still use it after an SDK has closed it."""
+
+        def __init__(self, channel: HttpChannel) -> None:
+            super().__init__(
+                transport=AgentTransport(channel),
+                trust_env=False,
+                timeout=DEFAULT_TIMEOUT_S,
+                follow_redirects=True,
+                max_redirects=MAX_REDIRECTS,
+            )
+
+        async def aclose(self) -> None:
+            pass
+
+        async def __aenter__(self) -> Self:
+            return self
+
+        async def __aexit__(self, *_: object) -> None:
+            pass
+
+    return AgentClient
+
+
+AgentClient = client_type(httpx)
+
+
+async def _send(request: httpx.Request, channel: HttpChannel) -> dict[str, Any]:
+    """Return the agent's reply to the request, or a refusal in the same format."""
+    url, headers = str(request.url), _headers_of(request)
+    if request.extensions[ORIGIN] is None and PLACEHOLDER.search(url):
+        return _refusal(
+            Reason.SECRET_NOT_ALLOWED, "After a redirect to another origin, a URL may not contain a secret."
         )
+    size = len(request.method) + len(url) + sum(len(name) + len(value) for name, value in headers)
+    if size > MAX_HEAD_BYTES or len(headers) > MAX_HEADERS:
+        return _refusal(
+            Reason.HTTP_LIMIT_EXCEEDED,
+            f"The URL and {len(headers)} headers have {size:,} bytes; the limits are {MAX_HEADERS} headers and "
+            f"{MAX_HEAD_BYTES:,} bytes.",
+        )
+    body = bytearray()
+    assert isinstance(request.stream, AsyncIterable)  # AsyncClient has checked this
+    async for chunk in request.stream:
+        if len(body) + len(chunk) > MAX_REQUEST_BYTES:
+            return _refusal(
+                Reason.HTTP_LIMIT_EXCEEDED,
+                f"The request body exceeds the limit of {MAX_REQUEST_BYTES:,} bytes.",
+            )
+        body += chunk
+    timeout_s = request.extensions.get("timeout", {}).get("read")
+    return await channel(
+        [request.method, url, headers, bytes(body), timeout_s, request.extensions.get("retries")]
+    )
 
-    async def aclose(self) -> None:
-        """Do nothing, so that the client stays usable."""
 
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        pass
+def _refusal(reason: Reason, detail: str) -> dict[str, Any]:
+    return {"reason": reason.code, "detail": detail}
 
 
 def _headers_of(request: httpx.Request) -> list[list[str]]:
@@ -117,16 +146,3 @@ def _headers_of(request: httpx.Request) -> list[list[str]]:
     return [
         [name, value] for name, value in headers if is_same_origin or name.lower() in CROSS_ORIGIN_HEADERS
     ]
-
-
-async def _body_of(request: httpx.Request) -> bytes:
-    body = bytearray()
-    assert isinstance(request.stream, httpx.AsyncByteStream)  # AsyncClient has checked this
-    async for chunk in request.stream:
-        if len(body) + len(chunk) > MAX_REQUEST_BYTES:
-            raise RefusedRequestError(
-                Reason.HTTP_LIMIT_EXCEEDED,
-                f"The request body exceeds the limit of {MAX_REQUEST_BYTES:,} bytes.",
-            )
-        body += chunk
-    return bytes(body)
