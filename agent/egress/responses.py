@@ -36,7 +36,7 @@ ARCHIVE_SIGNATURES = (
     *(b"\x78" + bytes([level]) for level in (0x01, 0x5E, 0x9C, 0xDA)),
 )
 """The first bytes of gzip, ZIP, Zstandard, xz, 7z, LZ4, bzip2 and zlib data, at every compression level."""
-GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
+GZIP_OR_ZLIB, RAW_DEFLATE = zlib.MAX_WBITS | 32, -zlib.MAX_WBITS
 PARTIAL_CONTENT = 206
 SUCCESS = range(200, 300)
 KEPT_ON_FAILURE = frozenset({"location", "retry-after"})
@@ -87,6 +87,15 @@ def too_large(max_bytes: int) -> RefusedError:
     )
 
 
+def _has_wrapper(body: bytes) -> bool:
+    """Return True if the body starts with a gzip or zlib header."""
+    try:
+        zlib.decompressobj(GZIP_OR_ZLIB).decompress(body[:2])
+    except zlib.error:
+        return False
+    return True
+
+
 def _decompress(response: Response, max_bytes: int) -> Steps[bytes]:
     encoding = header(response.headers, "content-encoding").lower()
     is_plain_transfer = header(response.headers, "transfer-encoding").lower() in ("", "chunked")
@@ -94,7 +103,9 @@ def _decompress(response: Response, max_bytes: int) -> Steps[bytes]:
         return response.body
     if not is_plain_transfer or encoding not in ("gzip", "x-gzip", "deflate"):
         raise RefusedError(Reason.HTTP_FAILED, "The response has an encoding other than gzip or deflate.")
-    decompressor = zlib.decompressobj(GZIP_OR_ZLIB)
+    # Some servers send `deflate` without the zlib wrapper (RFC 9110, 8.4.1.2).
+    is_raw = encoding == "deflate" and not _has_wrapper(response.body)
+    decompressor = zlib.decompressobj(RAW_DEFLATE if is_raw else GZIP_OR_ZLIB)
     body = bytearray()
     with suppress(zlib.error):
         for start in range(0, len(response.body), INFLATE_BYTES):

@@ -456,7 +456,15 @@ async def test_echo_is_scrubbed_even_if_the_request_had_no_secret(world: World, 
     assert len(body) <= len(KEY) + 6
 
 
-@pytest.mark.parametrize(("encoding", "compress"), [("gzip", gzip.compress), ("deflate", zlib.compress)])
+@pytest.mark.parametrize(
+    ("encoding", "compress"),
+    [
+        ("gzip", gzip.compress),
+        ("deflate", zlib.compress),
+        ("deflate", gzip.compress),
+        pytest.param("deflate", partial(zlib.compress, wbits=-15), id="raw deflate"),
+    ],
+)
 async def test_compressed_echo_is_scrubbed_and_its_length_hidden(
     world: World, encoding: str, compress: Callable[[bytes], bytes]
 ) -> None:
