@@ -5,7 +5,7 @@ yet, the read waits. If the endpoint has pruned the block's state, the read fail
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
@@ -48,22 +48,54 @@ def to_seen_event(log: ChainLog) -> SeenEvent:
 
 
 @dataclass(slots=True)
+class ReadBudget:
+    """Counts the chain reads of one handler call. Each method raises ChainReadError once a limit is exceeded."""
+
+    reads: int = 0
+    bytes_read: int = 0
+
+    def count_read(self) -> None:
+        """Count one read."""
+        self.reads += 1
+        if self.reads > MAX_READS:
+            raise ChainReadError(
+                Reason.TOO_MANY_READS, f"The handler exceeded the limit of {MAX_READS} chain reads per call."
+            )
+
+    def count_bytes(self, size: int) -> None:
+        """Count calldata, return data or revert data."""
+        self.bytes_read += size
+        self.require_within_byte_limit()
+
+    def count_logs(self, logs: Iterable[ChainLog | SeenEvent]) -> None:
+        """Count the data and topics of logs."""
+        self.count_bytes(sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs))
+
+    def require_within_byte_limit(self) -> None:
+        """Check the bytes that were counted so far."""
+        if self.bytes_read > MAX_BYTES:
+            raise ChainReadError(
+                Reason.TOO_MANY_READS,
+                f"The handler exceeded the limit of {MAX_BYTES} bytes of chain reads per call.",
+            )
+
+
+@dataclass(slots=True)
 class ChainReads:
     """Performs the chain reads of one handler call. `until` is the deadline for all reads, in event loop time."""
 
     point: ReadPoint
     until: float
-    reads: int = 0
-    bytes_read: int = 0
+    budget: ReadBudget = field(default_factory=ReadBudget)
     _header: Block | None = None
     _semaphore: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_CONCURRENT_READS))
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
         # Count the calldata first, so that a handler cannot send the endpoint more than the limit.
-        self._count_response_bytes(len(data))
+        self.budget.count_bytes(len(data))
         result = await self._read(partial(self.point.chain.call_at_block, to, data))
-        self._count_response_bytes(len(result))
+        self.budget.count_bytes(len(result))
         return result
 
     async def balance(self, account: Address) -> int:
@@ -101,7 +133,7 @@ class ChainReads:
         read = partial(self.point.chain.logs_matching, emitter, topics)
         found: list[ChainLog] = []
         async for _, logs in read_in_ranges(read, first, last.number, size=sparse_search_range_size()):
-            self._count_response_bytes(sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs))
+            self.budget.count_logs(logs)
             found += logs
         # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.
         await self._require_canonical(last)
@@ -111,24 +143,9 @@ class ChainReads:
 
     async def _read(self, read: Callable[[Block], Awaitable[T]]) -> T:
         self.point.on_read()
-        self.reads += 1
-        if self.reads > MAX_READS:
-            raise ChainReadError(
-                Reason.TOO_MANY_READS, f"The handler exceeded the limit of {MAX_READS} chain reads per call."
-            )
+        self.budget.count_read()
         async with self._semaphore:
             return await self._read_with_retries(read)
-
-    def _count_response_bytes(self, size: int) -> None:
-        self.bytes_read += size
-        self._require_within_byte_limit()
-
-    def _require_within_byte_limit(self) -> None:
-        if self.bytes_read > MAX_BYTES:
-            raise ChainReadError(
-                Reason.TOO_MANY_READS,
-                f"The handler exceeded the limit of {MAX_BYTES} bytes of chain reads per call.",
-            )
 
     async def _read_with_retries(self, read: Callable[[Block], Awaitable[T]]) -> T:
         failed = ChainError(Reason.CHAIN_UNREACHABLE, "The RPC endpoint did not respond in time.")
@@ -137,16 +154,16 @@ class ChainReads:
         try:
             async with asyncio.timeout_at(self.until):
                 while True:
-                    self._require_within_byte_limit()
+                    self.budget.require_within_byte_limit()
                     try:
                         return await read(await self._fetch_pinned_block())
                     except RevertedError as error:
-                        self._count_response_bytes(len(error.data))
+                        self.budget.count_bytes(len(error.data))
                         raise ContractError(error.detail) from error
                     except ChainError as error:
                         failed = error
                     if failed.reason is Reason.ENDPOINT_REFUSED and RESPONSE_TOO_LONG in failed.detail:
-                        self._count_response_bytes(MAX_BYTES + 1)
+                        self.budget.count_bytes(MAX_BYTES + 1)
                     if failed.reason is not Reason.ENDPOINT_LAGS:
                         await self._require_state_available(failed)
                         retry_until = min(retry_until, loop.time() + RETRY_TIMEOUT_S)

@@ -20,16 +20,17 @@ from agent.stream_values import (
     require_alarm_kept,
     value_count_after_tick,
 )
+from hourglass.certificate.slots import ContractKind
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import check_result
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
-from hourglass.workflow.definition import MAX_RESULT_BYTES
-from hourglass.workflow.identifiers import Address, ChainTime
+from hourglass.workflow.definition import MAX_RESULT_BYTES, PhaseDefinition
+from hourglass.workflow.identifiers import Address, ChainTime, Tick
 from hourglass.workflow.observation_limits import allows_large_observations
 from hourglass.workflow.phases import PLANS, PhaseType
-from hourglass.workflow.series import TickValue, has_stop_majority, keyed_plan_of
+from hourglass.workflow.series import TickSchedule, TickValue, has_stop_majority, keyed_plan_of
 from hourglass.workflow.streams import HEADER_BYTES, StreamFormat
 from hourglass.workflow.trigger_conditions import Condition, FilteredEvent
 from messages.types import PhaseRequest, Proposal
@@ -128,23 +129,18 @@ class Handlers:
         # A tick's window closes by block time, not by the local clock.
         now = snapshot.tick_time if slot.tick and snapshot.tick_time < ends else view.as_of
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
-        max_bytes = (
-            snapshot.observation_limit if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
-        )
         work = code.to_performer_call(timeout_s, ends)
         if slot.tick and snapshot.schedule.format is StreamFormat.KEYED:
             work = replace(work, report_dropped=partial(self.keyed_ticks.record_dropped, slot))
-        can_opt_in = view.phase_type is PhaseType.COORDINATION and not allows_large_observations(
-            snapshot.phase
-        )
-        hint = " Set `large_observations=True` on the phase to raise it." if can_opt_in else ""
-        value = _require_max_size(
-            await self._performer_for(snapshot).perform(work, timeout_s), max_bytes, hint
-        )
+        value = await self._performer_for(snapshot).perform(work, timeout_s)
+        phase, limit = snapshot.phase, snapshot.observation_limit
+        require_value_size(value, phase, slot.kind, limit)
         await check_result(value, work.public_inputs, self._secrets_for(snapshot))
         if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
-        return _encode_stream_observation(TickValue.decode(value), code)
+        return encode_stream_tick(
+            TickValue.decode(value), phase, snapshot.schedule, limit, slot.tick, code.stream_count()
+        )
 
     async def watch(self, code: Invocation) -> list[bytes] | None:
         """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None without one."""
@@ -208,7 +204,7 @@ class Handlers:
         )
         value = await self._performer_for(snapshot).reduce(reduction, REDUCE_TIMEOUT_S)
         # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.
-        _require_max_size(value, snapshot.schedule.max_value_bytes if tick else MAX_RESULT_BYTES)
+        require_max_size(value, snapshot.schedule.max_value_bytes if tick else MAX_RESULT_BYTES)
         await check_result(
             value, (observation for observation, _ in observations), self._secrets_for(snapshot)
         )
@@ -222,21 +218,38 @@ class Handlers:
         return TickValue(has_stop_majority(observations), value).encode()
 
 
-def _encode_stream_observation(observed: TickValue, code: Invocation) -> bytes:
-    snapshot = code.snapshot
-    max_bytes, format = snapshot.schedule.max_value_bytes, StreamFormat.PLAIN
-    if (plan := keyed_plan_of(snapshot.phase)) is not None:
+def encode_stream_tick(
+    observed: TickValue,
+    phase: PhaseDefinition,
+    schedule: TickSchedule,
+    observation_limit: int,
+    tick: Tick,
+    count: int,
+) -> bytes:
+    """Check a stream handler's value, and encode it as the tick's observation. Raises HandlerError."""
+    max_bytes, format = schedule.max_value_bytes, StreamFormat.PLAIN
+    if (plan := keyed_plan_of(phase)) is not None:
         check_vector(observed.value, plan.max_keys)
-        max_bytes, format = snapshot.observation_limit - HEADER_BYTES, StreamFormat.KEYED
-    due = snapshot.schedule.due_time(code.request.slot.tick)
+        max_bytes, format = observation_limit - HEADER_BYTES, StreamFormat.KEYED
     return encode_stream_observation(
-        observed.value, observed.stop, due, code.stream_count(), max_bytes, format
+        observed.value, observed.stop, schedule.due_time(tick), count, max_bytes, format
     )
 
 
-def _require_max_size(value: bytes, max_bytes: int, hint: str = "") -> bytes:
+def require_value_size(
+    value: bytes, phase: PhaseDefinition, kind: ContractKind, observation_limit: int
+) -> None:
+    """Raise HandlerError if a handler's encoded value is too large for an observation or a result of the phase."""
+    can_opt_in = phase.phase_type is PhaseType.COORDINATION and not allows_large_observations(phase)
+    hint = " Set `large_observations=True` on the phase to raise it." if can_opt_in else ""
+    require_max_size(
+        value, observation_limit if PLANS[phase.phase_type].observes else kind.max_result_bytes, hint
+    )
+
+
+def require_max_size(value: bytes, max_bytes: int, hint: str = "") -> None:
+    """Raise HandlerError(RESULT_TOO_LARGE) if the value has more than `max_bytes` bytes."""
     if len(value) > max_bytes:
         raise HandlerError(
             Reason.RESULT_TOO_LARGE, f"The value has {len(value)} bytes; the limit is {max_bytes}.{hint}"
         )
-    return value

@@ -271,6 +271,7 @@ async def start_process(
     """
     options: Message = {"release": None if release is None else release.hex()}
     if confinement is not None:
+        options["confined"] = True
         options["import_paths"] = [str(path.absolute()) for path in confinement.import_paths]
         # Leave threads for the author's other processes, and for libraries that start their own.
         options["threads"] = confinement.quota.limits.threads // 4

@@ -40,6 +40,7 @@ from hourglass.project.handler_sources import (
     track_source_hashes,
 )
 from hourglass.project.provided_modules import hide_other_modules
+from hourglass.project.sandbox_errors import explain_denials
 from hourglass.project.shadowed_modules import ShadowGuard
 from hourglass.project.tracebacks import first_leaf, format_frames, format_traceback, own_frames
 from hourglass.project.workflow_files import load_for_handlers
@@ -189,6 +190,11 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
             value = await phase.handler(context)
         except EarlyStop as early_stop:
             stop, value = True, early_stop.value
+    return encode_result(phase, context, value, stop)
+
+
+def encode_result(phase: Phase[Any], context: Context, value: Any, stop: bool) -> bytes:
+    """Check and encode what a handler returned, or passed to EarlyStop if `stop` is True. Raises HandlerError."""
     if not PLANS[phase.phase_type].observes:
         _reraise_failed_chain_read(context)
     encoded = _encode_keyed(value) if phase.value_type is KEYED else phase.value_type.encode(value)
@@ -459,6 +465,8 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
         _exit_if_threads_exhausted(threads)
         send({"id": request_id, "value": None})
 
+    if options.get("confined"):
+        explain_denials()
     release = None if options["release"] is None else bytes.fromhex(options["release"])
     sys.path[:0] = import_paths = options.get("import_paths", [])
     if release is not None:

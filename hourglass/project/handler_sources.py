@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.errors import HourglassError
+from hourglass.project.sandbox_errors import add_sandbox_cause, iter_causes
+from hourglass.workflow.http import HttpRefusedError
 
 MTIME_BYTES = 4
 """The size of the source modification time field in a `.pyc` header."""
@@ -76,7 +78,12 @@ def exception_text(error: BaseException) -> str:
     """Return the exception's type and message as text. The type is needed because some exceptions, such as
     TimeoutError, have no message.
     """
-    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    text = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    for cause in iter_causes(error):
+        if isinstance(cause, HttpRefusedError) and cause is not error:
+            # SDKs report every refusal as a connection error.
+            return f"{text.removesuffix('.')}, after {cause.reason.code}: {cause.detail}"
+    return add_sandbox_cause(text, error)
 
 
 def missing_env_variable_hint(error: BaseException) -> str:

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from agent.chain_reads import ReadBudget
 from hourglass.workflow.abi_signatures import (
     SELECTOR_BYTES,
     FunctionSignature,
@@ -112,30 +113,40 @@ def _require_event_list(signature: str, value: Any) -> Iterable[Sequence[Any]]:
 
 @dataclass(frozen=True, slots=True)
 class StubChain:
-    """An offline `ChainSource` backed by mock contracts. All mock events are in the current block."""
+    """An offline `ChainSource` with mock contracts and an agent's limits. All mock events are in the current block."""
 
     contracts: Mapping[Address, StubContract]
     block: BlockNumber
+    budget: ReadBudget = field(default_factory=ReadBudget)
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """The contract's return data; empty if there is no contract."""
-        return self.contracts[to].call(data) if to in self.contracts else b""
+        self.budget.count_read()
+        self.budget.count_bytes(len(data))
+        result = self.contracts[to].call(data) if to in self.contracts else b""
+        self.budget.count_bytes(len(result))
+        return result
 
     async def balance(self, account: Address) -> int:
         """Return the account's mocked balance in wei, or 0 by default."""
+        self.budget.count_read()
         return self.contracts[account].balance if account in self.contracts else 0
 
     async def count_recent_blocks(self, _seconds: int) -> int:
         """Return 1, because all mock events are in the current block."""
+        self.budget.count_read()
         return 1
 
     async def logs(
         self, emitter: Address, topics: Sequence[bytes | None], _blocks: int
     ) -> tuple[SeenEvent, ...]:
         """Return the emitter's mock events that match the topics."""
+        self.budget.count_read()
         logs = self.contracts[emitter].logs if emitter in self.contracts else []
-        return tuple(
+        found = tuple(
             SeenEvent(emitter, log.topics, log.data, self.block, index, bytes(WORD_BYTES))
             for index, log in enumerate(logs)
             if topics_match(log.topics, topics)
         )
+        self.budget.count_logs(found)
+        return found

@@ -7,10 +7,11 @@ from typing import Any
 
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
+from hourglass.testing.handler_checks import check_reduced_size, run_checked
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.alarms import Found, is_alarm
-from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.authored_phase import CheckedContext, Phase
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.context import Context
 from hourglass.workflow.http_access import HttpSession
@@ -50,6 +51,9 @@ def context_for(
         ctx = context_for(update, b"ETH/USD", {agree: 4998})
         result = await update.handler(ctx)
 
+    The call has an agent's limits on chain reads and HTTP requests. It raises HandlerError if an agent would refuse the
+    result's type or size.
+
     Args:
         phase: The phase whose handler the test calls.
         payload: The execution's input.
@@ -79,7 +83,9 @@ def context_for(
             raise ValueError(
                 f"phase {dependency.name!r} is not in the `after` of {phase.name!r}, which can't read its result"
             )
-    return Context(
+    return CheckedContext(
+        checked_handler=phase.handler,
+        run_checked=partial(run_checked, phase),
         workflow_name="",
         execution_id=ExecutionId(bytes(32)),
         phase_index=phase.index,
@@ -140,7 +146,7 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
 
     Raises:
         ValueError: The phase has no reducer, or the operators within its `tolerance` of the value are no quorum.
-        HandlerError: A value cannot be signed, such as a float (`HANDLER_WRONG_TYPE`).
+        HandlerError: A value cannot be signed, such as a float (`HANDLER_WRONG_TYPE`), or the result is too large.
     """
     if phase.reducer is None:
         raise ValueError(f"phase {phase.name!r} has no reducer")
@@ -151,6 +157,7 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
     ]
     if value_type is not KEYED:
         result = value_type.encode(phase.reducer.reduce(weighted))
+        check_reduced_size(phase, result)
         _require_quorum_within_tolerance(phase, weighted, result)
         return value_type.decode(result)
     total, agreed = StakeWeight(sum(one.weight for one in weighted)), {}

@@ -6,7 +6,6 @@ from typing import Protocol
 
 from agent import node as agent_node
 from agent.egress.egress import Egress
-from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
@@ -14,6 +13,7 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.failing_handlers import Listener, ReportingHandlers
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
@@ -58,6 +58,7 @@ def start_agent(
     workflow: Workflow,
     tasks: bool,
     egress: Egress | None = None,
+    listeners: list[Listener] | None = None,
 ) -> asyncio.Task[None]:
     """Start an operator's agent, which serves this workflow."""
     config = agent_settings(
@@ -65,7 +66,9 @@ def start_agent(
     )
     workflow_hash = b"" if workflow.has_only_tasks else definition_hash(workflow.compile())
     performer = DirectPerformer({workflow_hash: workflow}, egress=egress)
-    handlers = Handlers(performer, config.handler_timeout_s)
+    handlers = ReportingHandlers(
+        performer, config.handler_timeout_s, listeners=[] if listeners is None else listeners
+    )
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None
 

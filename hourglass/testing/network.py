@@ -11,7 +11,7 @@ driven by a random seed.
 import asyncio
 import tempfile
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
@@ -29,7 +29,7 @@ from aggregator import node as aggregator_node
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
-from hourglass.certificate.slots import phase_slot
+from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.calls import Account, CancelExecution, ExecuteWorkflow, Trigger
 from hourglass.chain.port import ExecutionView
@@ -41,6 +41,7 @@ from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
 from hourglass.testing.consumers import ConsumerCallback, build_mock_consumers, noting_consumer_errors
 from hourglass.testing.contract_answers import ContractSpec, build_mock_contracts
+from hourglass.testing.failing_handlers import Listener, waiting
 from hourglass.testing.fakes.bus import Faults, MemoryHub
 from hourglass.testing.fakes.chain.calls import mock_approval
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -105,6 +106,9 @@ class MemoryNetwork:
     """A running in-memory network, as yielded by `memory_network`.
 
     `agents` and `aggregators` hold the nodes' asyncio tasks. Cancel a task to stop that node.
+
+    A method that waits raises TimeoutError at once if a handler keeps failing on too many operators for a quorum. The
+    error's `__cause__` is the handler's exception.
     """
 
     ledger: Ledger
@@ -123,6 +127,7 @@ class MemoryNetwork:
     consumer_errors: list[Exception] = field(default_factory=list)
     """The distinct exceptions that mock consumers have raised, oldest first."""
     _signers: list[Signer] = field(default_factory=list)
+    _listeners: list[Listener] = field(default_factory=list)
     _aggregator_starts: list[Callable[[], asyncio.Task[None]]] = field(default_factory=list)
 
     async def execute(self, payload: bytes | Struct = b"") -> ExecutionId:
@@ -281,13 +286,12 @@ class MemoryNetwork:
         Raises:
             TimeoutError: The execution is still running. The message describes each phase's status.
         """
-        with self._explain_timeout(execution, timeout_s):
-            async with asyncio.timeout(timeout_s):
-                while True:
-                    view = await self.chain.execution(execution)
-                    if view is not None and view.status is not ExecutionStatus.RUNNING:
-                        return view
-                    await asyncio.sleep(POLL_S)
+        async with self._waiting(execution, timeout_s):
+            while True:
+                view = await self.chain.execution(execution)
+                if view is not None and view.status is not ExecutionStatus.RUNNING:
+                    return view
+                await asyncio.sleep(POLL_S)
 
     async def result(self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
         """Wait until an execution ends, then return the certified result of a phase.
@@ -349,9 +353,8 @@ class MemoryNetwork:
             ValueError: The status is unknown, or the phase can no longer reach it.
             TimeoutError: The phase has not reached the status. The message describes each phase's status.
         """
-        with self._explain_timeout(execution, timeout_s):
-            async with asyncio.timeout(timeout_s):
-                has_reached = await wait_for_status(self.ledger, execution, phase.index, parse_status(status))
+        async with self._waiting(execution, timeout_s, phase.index):
+            has_reached = await wait_for_status(self.ledger, execution, phase.index, parse_status(status))
         if not has_reached:
             raise ValueError(
                 f"phase {phase.name!r} can no longer become {parse_status(status).name}. "
@@ -379,10 +382,9 @@ class MemoryNetwork:
         Raises:
             TimeoutError: The result was not delivered in time. The message describes each phase's status.
         """
-        with self._explain_timeout(execution, timeout_s):
-            async with asyncio.timeout(timeout_s):
-                while not self._is_delivered(execution, phase.index):
-                    await asyncio.sleep(POLL_S)
+        async with self._waiting(execution, timeout_s, phase.index):
+            while not self._is_delivered(execution, phase.index):
+                await asyncio.sleep(POLL_S)
 
     def _is_delivered(self, execution: ExecutionId, phase: PhaseIndex) -> bool:
         deliveries = chained.from_iterable(self.ledger.latest_block.state.processed_results.values())
@@ -421,7 +423,7 @@ class MemoryNetwork:
         Raises:
             TimeoutError: The task is still open.
         """
-        async with asyncio.timeout(timeout_s):
+        async with waiting(self._listeners, timeout_s, lambda slot: slot.execution_id == task, str):
             while True:
                 view = await MemoryMailbox(self.chain).task(task)
                 if view is not None and view.status is not TaskStatus.CREATED:
@@ -566,17 +568,16 @@ class MemoryNetwork:
         Raises:
             TimeoutError: The tick was not certified in time. The message describes each phase's status.
         """
-        with self._explain_timeout(execution, timeout_s):
-            async with asyncio.timeout(timeout_s):
-                while True:
-                    for message in self._published_messages(PHASES.name, TICK_SUBJECT_PREFIX):
-                        if (
-                            isinstance(message, TickCertificate)
-                            and (message.slot.execution_id, message.slot.phase_index) == (execution, phase)
-                            and message.certified.tick == tick
-                        ):
-                            return message.certified
-                    await asyncio.sleep(POLL_S)
+        async with self._waiting(execution, timeout_s, phase, tick):
+            while True:
+                for message in self._published_messages(PHASES.name, TICK_SUBJECT_PREFIX):
+                    if (
+                        isinstance(message, TickCertificate)
+                        and (message.slot.execution_id, message.slot.phase_index) == (execution, phase)
+                        and message.certified.tick == tick
+                    ):
+                        return message.certified
+                await asyncio.sleep(POLL_S)
 
     @overload
     async def streamed(
@@ -637,14 +638,31 @@ class MemoryNetwork:
                         return dict(zip(tree.keys.names, tree.values, strict=True))
         raise LookupError(f"the bus no longer has the proposal of tick {tick}")
 
-    @contextmanager
-    def _explain_timeout(self, execution: ExecutionId, timeout_s: float) -> Iterator[None]:
-        try:
-            yield
-        except TimeoutError as error:
-            raise TimeoutError(
-                f"Timed out after {timeout_s:.0f} s. {self._describe_execution(execution)} {CLOCK_HINT}"
-            ) from error
+    def _waiting(
+        self, execution: ExecutionId, timeout_s: float, phase: PhaseIndex | None = None, tick: int = 0
+    ) -> AbstractAsyncContextManager[None]:
+        """Limit a wait for a phase or one of its ticks, or for the whole execution if `phase` is None."""
+
+        def is_awaited(slot: ObservationSlot) -> bool:
+            if slot.execution_id != execution:
+                return False
+            if slot.tick:  # a phase survives a missed tick
+                return (slot.phase_index, slot.tick) == (phase, tick)
+            return phase is None or self._depends_on(phase, slot.phase_index)
+
+        return waiting(
+            self._listeners,
+            timeout_s,
+            is_awaited,
+            lambda: f"{self._describe_execution(execution)} {CLOCK_HINT}",
+        )
+
+    def _depends_on(self, phase: PhaseIndex, other: PhaseIndex) -> bool:
+        phases = self.ledger.latest_block.state.workflows[self.workflow_id].definition.phases
+        needed = [phase]
+        for index in needed:
+            needed += [dependency for dependency in phases[index].dependencies if dependency not in needed]
+        return other in needed
 
     def _describe_execution(self, execution: ExecutionId) -> str:
         state = self.ledger.latest_block.state
@@ -772,7 +790,9 @@ async def memory_network(
             served = (others or {}).get(index, workflow)
             own_sets = (*signing_keys.bls, *signing_keys.ecdsa)
             egress = mock_egress(workflow.permissions, http, secrets)
-            network.agents.append(start_agent(network, own_sets, signer, served, tasks, egress))
+            network.agents.append(
+                start_agent(network, own_sets, signer, served, tasks, egress, network._listeners)
+            )
         network._aggregator_starts = [
             partial(start_aggregator, network, account, tasks) for account in submitters
         ]

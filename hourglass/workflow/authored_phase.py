@@ -7,6 +7,7 @@ condition.
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
+from functools import partial, wraps
 from typing import Any, TypeVar
 
 from hourglass.common.bounded_cache import BoundedCache
@@ -27,6 +28,30 @@ T = TypeVar("T")
 Handler = Callable[[Context], Coroutine[Any, Any, T]]
 Watch = Callable[[Context], Awaitable[int | bytes | list[bytes]]]
 When = Callable[[Context], "Condition | Phase[bool] | Awaitable[Condition | Phase[bool]]"]
+
+
+@dataclass(frozen=True)  # without slots of its own, the context is pickled as a plain `Context`
+class CheckedContext(Context):
+    """A test's context, with which a call of `Phase.handler` is checked as an agent would check it."""
+
+    checked_handler: Handler[Any] | None = field(default=None, repr=False, compare=False)
+    """The handler for which the context was built. The handler may pass the context on to other phases' handlers."""
+    run_checked: Callable[[Context, Handler[Any]], Awaitable[Any]] | None = field(
+        default=None, repr=False, compare=False
+    )
+
+
+def checkable(function: Handler[T]) -> Handler[T]:
+    """Wrap a handler so that a `CheckedContext` can check its calls. With any other context, nothing changes."""
+
+    @wraps(function)
+    async def handler(*args: Any, **kwargs: Any) -> Any:
+        context = args[0] if len(args) == 1 else None
+        if isinstance(context, CheckedContext) and context.checked_handler is handler and context.run_checked:
+            return await context.run_checked(context, partial(function, **kwargs))
+        return await function(*args, **kwargs)
+
+    return handler
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +79,7 @@ class Phase(PhaseReference[T]):
 
     Attributes:
         phase_type: The phase type, such as IMMEDIATE.
-        handler: The decorated async function.
+        handler: The decorated async function. With a context from `context_for`, its result is checked too.
         settings: The options common to all phase types, such as the operator set, threshold and timeout.
         reducer: The reducer that combines observations or results, or None if the phase has no reducer.
         tolerance: How far a result may be from the observation of an operator that signs it, or None for any distance.
