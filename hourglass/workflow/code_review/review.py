@@ -16,21 +16,24 @@ from typing import Any
 from hourglass.workflow.abi_signatures import parse_event_signature
 from hourglass.workflow.authored_phase import Phase, event_filters_of
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.code_review.dispatch import find_dispatched_functions
 from hourglass.workflow.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
 from hourglass.workflow.code_review.names import NameResolver, ResolvedName
 from hourglass.workflow.code_review.rules import (
     ENVIRONMENT,
+    FAILS_IN_SANDBOX,
     INDEXED,
     NETWORK,
     NOT_AWAITED,
     NOT_IN_AFTER,
     OPERATOR,
+    POLARS,
     SET_ORDER,
     UNDEFINED,
     CodeRule,
     find_blocking_rule,
     find_nondeterminism_rule,
-    find_socket_rule,
+    find_sandbox_rule,
 )
 from hourglass.workflow.field_reducers import leaf_reducers
 from hourglass.workflow.identifiers import PhaseIndex
@@ -80,6 +83,8 @@ class _FunctionVisit:
     """True if the function must return the same value on every operator."""
     is_on_loop: bool
     """True if the function runs on the event loop rather than in a thread."""
+    is_guess: bool = False
+    """True if the phase may never call the function. Only what fails in every phase is then reported."""
 
 
 def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]:
@@ -118,9 +123,9 @@ def _review_function(
     unreadable_phases: frozenset[Phase[Any]] = frozenset(),
 ) -> list[CodeFinding]:
     pending = [
-        _FunctionVisit(inspect.unwrap(function), is_deterministic, is_on_loop)
-        for function, is_deterministic, is_on_loop in starts
-        if isinstance(function, FunctionType)
+        _FunctionVisit(function, is_deterministic, is_on_loop)
+        for start, is_deterministic, is_on_loop in starts
+        if (function := ResolvedName("", start).python_function()) is not None
     ]
     project_dir = pending[0].function.__code__.co_filename.rpartition("/")[0] if pending else ""
     seen: set[_FunctionVisit] = set()
@@ -138,11 +143,16 @@ def _review_function(
         pending += reader.callees
         file = visit.function.__code__.co_filename
         for violation, rule in reader.violations:
-            if not sources.is_suppressed(file, violation, rule):
+            if (rule in FAILS_IN_SANDBOX or not visit.is_guess) and not sources.is_suppressed(
+                file, violation, rule
+            ):
                 code = ast.unparse(violation)
                 excerpt = code if len(code) <= MAX_EXCERPT_LENGTH else code[:MAX_EXCERPT_LENGTH] + "…"
                 findings.add(CodeFinding(file, violation.lineno, excerpt, rule, phase))
-    return sorted(findings)
+    ordered = sorted(findings)
+    # Code that uses Polars calls it on most lines.
+    repeated = [finding for finding in ordered if finding.rule is POLARS][1:]
+    return [finding for finding in ordered if finding not in repeated]
 
 
 def _is_user_code(function: FunctionType, project_dir: str) -> bool:
@@ -213,6 +223,8 @@ class _FunctionChecker:
         body = self.node.body if isinstance(self.node.body, list) else [self.node.body]  # type: ignore[attr-defined]
         for child in body:
             self._check_node(child, self.visit.is_on_loop)
+        for candidate, is_guess in find_dispatched_functions(self.node, self.names):
+            self._queue_callee(ResolvedName("", candidate), False, is_guess)
         if self.visit.is_deterministic:
             self.violations += [
                 (child, SET_ORDER) for child in find_order_dependent_sets(self.node, self.names)
@@ -250,7 +262,7 @@ class _FunctionChecker:
         if rule is None and is_on_loop:
             rule = find_blocking_rule(meaning.qualified_names)
         if rule is None:
-            rule = find_socket_rule(meaning.qualified_names, node) or self._check_threaded_call(node)
+            rule = find_sandbox_rule(meaning.qualified_names, node) or self._check_threaded_call(node)
         if rule is None and _has_ambiguous_indexing(node, self.names):
             rule = INDEXED
         if meaning.qualified_names & RESULT_ACCESSORS and node.args:
@@ -282,22 +294,27 @@ class _FunctionChecker:
                 | ast.Call(func=ast.Attribute(attr="run_in_executor"), args=[_, function, *arguments])
             ):
                 call = ast.Call(function, arguments, node.keywords)
-                find_rule = find_nondeterminism_rule if self.visit.is_deterministic else find_socket_rule
+                find_rule = find_nondeterminism_rule if self.visit.is_deterministic else find_sandbox_rule
                 return find_rule(self.names.resolve(function).qualified_names, call)
         return None
 
-    def _queue_callee(self, meaning: ResolvedName, is_on_loop: bool) -> None:
+    def _queue_callee(self, meaning: ResolvedName, is_on_loop: bool, is_guess: bool = False) -> None:
         function = meaning.python_function()
         if function is not None:
             runs_there = is_on_loop or bool(function.__code__.co_flags & inspect.CO_COROUTINE)
-            self.callees.append(_FunctionVisit(function, self.visit.is_deterministic, runs_there))
+            if is_guess or self.visit.is_guess:
+                self.callees.append(_FunctionVisit(function, False, False, is_guess=True))
+            else:
+                self.callees.append(_FunctionVisit(function, self.visit.is_deterministic, runs_there))
 
     def _check_context_access(self, node: ast.AST) -> None:
         if not self.visit.is_deterministic or not isinstance(node, ast.Attribute):
             return
         if self.names.resolve(node).qualified_name in OPERATOR_ATTRIBUTES:
             self.violations.append((node, OPERATOR))
-        elif node.attr == "http" and self.names.resolve(node.value).qualified_name in CONTEXT_TYPES:
+        elif (
+            node.attr in ("http", "httpx2") and self.names.resolve(node.value).qualified_name in CONTEXT_TYPES
+        ):
             self.violations.append((node, NETWORK))
 
 

@@ -39,6 +39,17 @@ SOCKETS = CodeRule(
     "opens its own connection, which fails in a release or any other confined handler",
     "use `ctx.http`, and declare the host in `Workflow(..., hosts=[...])`",
 )
+TEMPORARY_FILES = CodeRule(
+    "sandbox",
+    "needs a writable folder, which a release or any other confined handler lacks",
+    "use memory, such as `io.BytesIO`",
+)
+POLARS = CodeRule(
+    "sandbox",
+    "uses Polars, whose queries fail in a release or any other confined handler",
+    "use pandas or PyArrow",
+)
+FAILS_IN_SANDBOX = (SOCKETS, TEMPORARY_FILES, POLARS)
 FILES = CodeRule(
     "files",
     "may find different files on each operator's machine",
@@ -75,14 +86,14 @@ RULE_NAMES = frozenset(
     rule.name
     for rule in (
         *(CLOCK, TIME_ZONE, RANDOMNESS, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
-        *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER, SOCKETS),
+        *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER, *FAILS_IN_SANDBOX),
     )
 )
 """The names of all rules."""
 
 _HTTP = ("get", "post", "put", "patch", "delete", "head", "options", "request")
 _SYNC_HTTP = {
-    *(f"{module}.{verb}" for module in ("requests", "httpx") for verb in _HTTP),
+    *(f"{module}.{verb}" for module in ("requests", "httpx", "httpx2") for verb in _HTTP),
     *(f"requests.Session.{verb}" for verb in _HTTP),
     *(f"httpx.Client.{verb}" for verb in _HTTP),
     "httpx.stream",
@@ -106,19 +117,41 @@ _NETWORK = _SYNC_HTTP | {
     "http.client.HTTPSConnection",
     "httpx.AsyncClient",
     "httpx.Client",
+    "httpx2.AsyncClient",
+    "httpx2.Client",
     "requests.Session",
     "requests.session",
     "socket.gethostname",
     "socket.socket",
+    *(
+        f"{owner}.{provider}Provider"
+        for owner in ("web3", "web3.Web3", "web3.AsyncWeb3", "web3.providers")
+        for provider in ("HTTP", "AsyncHTTP", "WebSocket", "IPC", "AsyncIPC")
+    ),
     "web3.AsyncWeb3.eth.",
     "web3.Web3.eth.",
     "websockets.connect",
 }
-_SOCKETS = _NETWORK - {"socket.gethostname", *(f"httpx.AsyncClient.{verb}" for verb in _HTTP)}
+_SOCKETS = _NETWORK - {
+    "socket.gethostname",
+    "web3.AsyncWeb3.eth.",
+    *(f"httpx.AsyncClient.{verb}" for verb in _HTTP),
+}
 """The names of functions that need a network socket.
 
-The request methods of `httpx.AsyncClient` are left out, because the client could be `ctx.http`, which needs no socket.
+The request methods of `httpx.AsyncClient` and `AsyncWeb3` are left out, because they may send through `ctx.http`.
 """
+_TEMPORARY_FILES = {
+    f"tempfile.{name}"
+    for name in (
+        "NamedTemporaryFile",
+        "TemporaryDirectory",
+        "TemporaryFile",
+        "gettempdir",
+        "mkdtemp",
+        "mkstemp",
+    )
+}
 _PATH_READS = ("exists", "glob", "is_dir", "is_file", "iterdir", "open", "read_bytes", "read_text", "stat")
 _FILES = {
     *(f"pathlib.{kind}.{verb}" for kind in ("Path", "PosixPath") for verb in _PATH_READS),
@@ -175,8 +208,12 @@ def find_nondeterminism_rule(names: Iterable[str], call: ast.Call) -> CodeRule |
     return next((rule for rule, members in table if _matches_any(names, members)), None)
 
 
-def find_socket_rule(names: Iterable[str], call: ast.Call) -> CodeRule | None:
-    """Return the rule violated by a call that needs a socket, or None."""
+def find_sandbox_rule(names: Iterable[str], call: ast.Call) -> CodeRule | None:
+    """Return the rule violated by a call that fails in the sandbox, or None."""
+    if _matches_any(names, _TEMPORARY_FILES):
+        return TEMPORARY_FILES
+    if _matches_any(names, {"polars."}):
+        return POLARS
     has_transport = any(keyword.arg == "transport" for keyword in call.keywords)
     return SOCKETS if _matches_any(names, _SOCKETS) and not has_transport else None
 

@@ -1,5 +1,6 @@
 """What reading the handlers' code finds: what breaks agreement, what blocks, and nothing else."""
 
+import re
 from types import ModuleType
 
 import pytest
@@ -312,3 +313,68 @@ def test_ctx_http_is_reported_only_in_deterministic_handlers(line: str) -> None:
 )
 def test_own_connections_are_reported_in_observations(line: str) -> None:
     assert rules(OBSERVES, line) == ["sockets"]
+
+
+SOURCES = """
+def from_requests():
+    import requests
+    return requests.get(URL)
+
+async def from_aiohttp():
+    import aiohttp
+    return aiohttp.ClientSession()
+
+async def from_web3():
+    from web3 import AsyncHTTPProvider, AsyncWeb3
+    return await AsyncWeb3(AsyncHTTPProvider(URL)).eth.gas_price
+
+class Sources:
+    ask = staticmethod(from_aiohttp)
+
+URL, TABLE = "https://api.test", {"a": from_requests, "b": from_web3, "c": stamp}
+"""
+
+
+@pytest.mark.parametrize(
+    ("expression", "libraries"),
+    [
+        ("globals()[name]", ["requests", "aiohttp", "AsyncHTTPProvider"]),
+        ("globals()['from_' + name]", ["requests", "aiohttp", "AsyncHTTPProvider"]),
+        ("globals().get(f'from_a{name}')", ["aiohttp"]),
+        ("globals()['from_web3']", ["AsyncHTTPProvider"]),
+        ("globals()['from']", []),
+        ("getattr(Sources, name)", ["aiohttp"]),
+        ("TABLE[name]", ["requests", "AsyncHTTPProvider"]),
+    ],
+)
+def test_connections_are_reported_in_functions_selected_at_run_time(
+    expression: str, libraries: list[str]
+) -> None:
+    handler = (
+        f"async def handler(ctx: Context) -> int:\n    name = ctx.payload.decode()\n    return {expression}()"
+    )
+    found = reviewed(f"{SOURCES}\n{OBSERVES}\n{handler}")
+    assert [(each.rule.name, re.split(r"\W", each.code)[0]) for each in found] == [
+        ("sockets", library) for library in libraries
+    ]
+
+
+def test_a_function_that_may_belong_to_another_phase_need_not_be_deterministic() -> None:
+    assert rules(COMPUTES, "globals()[ctx.payload.decode()]()") == []
+    assert rules(COMPUTES, "globals()['stamp']()") == ["clock"]
+
+
+def test_web3_with_a_custom_provider_opens_no_socket() -> None:
+    assert rules(OBSERVES, "from web3 import AsyncWeb3", "await AsyncWeb3(Series()).eth.get_block(1)") == []
+
+
+@pytest.mark.parametrize("phase", [OBSERVES, COMPUTES])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "import polars as pl; pl.DataFrame().select(pl.col('a'))",
+        "import tempfile; tempfile.NamedTemporaryFile()",
+    ],
+)
+def test_polars_and_temporary_files_are_reported_once(phase: str, line: str) -> None:
+    assert rules(phase, line) == ["sandbox"]
