@@ -10,7 +10,7 @@ from agent.signer.config import RemoteSignerConfig, SignerListenConfig
 from hourglass.bus.config import BusConfig
 from hourglass.cerberus.config import CerberusConfig
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import WatchedChainConfig, check_watched_chains
+from hourglass.chain.destination_config import AgentChainConfig, check_watched_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 from hourglass.project.contract_addresses import CHAIN
@@ -60,8 +60,8 @@ class AgentConfig(StrictModel):
     """The settings of `hourglass agent run`."""
 
     chain: ChainConfig
-    chains: tuple[WatchedChainConfig, ...] = ()
-    """Destination chains to watch, for phases that wait until a result has been delivered there."""
+    chains: tuple[AgentChainConfig, ...] = ()
+    """Other chains: those that workflows declare and read, and those on which phases wait for a delivery."""
     bus: BusConfig
     operator_key: KeyConfig | None = None
     """The private key of the operator's address, used to sign observations."""
@@ -130,6 +130,11 @@ class AgentConfig(StrictModel):
     def handler_environment(self) -> dict[str, str]:
         """The handlers' environment: `environment`, plus the chain ID that `contract_address` needs."""
         return {CHAIN: str(self.chain.chain_id)} | self.environment
+
+    @property
+    def chain_ids(self) -> frozenset[int]:
+        """The chains for which the agent has endpoints, including the source chain."""
+        return frozenset({self.chain.chain_id, *(other.chain_id for other in self.chains)})
 
     @field_validator("workflows")
     @classmethod

@@ -5,9 +5,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from agent.call_chains import CallChains
 from agent.chain_reads import ChainReads
 from agent.checks import ChainSnapshot
 from agent.keyed_ticks import KeyedTicks, check_vector
+from agent.other_chains import OtherChains
 from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.read_point import ReadPoint
@@ -25,7 +27,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import check_result
-from hourglass.workflow.chain_reads import ChainReader, SeenEvent
+from hourglass.workflow.chain_reads import ChainReader, SeenEvent, open_no_chain
 from hourglass.workflow.definition import MAX_RESULT_BYTES, PhaseDefinition
 from hourglass.workflow.identifiers import Address, ChainTime, Tick
 from hourglass.workflow.observation_limits import allows_large_observations
@@ -61,16 +63,21 @@ class Invocation:
     """Returns the number of earlier values that this operator has seen certified in the stream. It is called after the
     handler, because the previous tick's certificate may arrive while the handler runs.
     """
+    other_chains: OtherChains = field(default_factory=dict)
 
     def to_performer_call(self, timeout_s: float, ends: ChainTime | None = None) -> PerformerCall:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
         request, snapshot, chain = self.request, self.snapshot, None
         slot, phase, view = request.slot, snapshot.phase, snapshot.view
+        chains = None
         if self.read_point is not None:
             # Time out reads before the handler, so that the failure has a more specific reason than a handler timeout.
             until = asyncio.get_running_loop().time() + timeout_s * READ_TIMEOUT_FRACTION
-            at = self.read_point.at
-            chain = ChainReader(at.block, at.time, ChainReads(self.read_point, until))
+            at, reads = self.read_point.at, ChainReads(self.read_point, until)
+            chain = ChainReader(at.block, at.time, reads)
+            # A stream that does not read the source chain may keep an old source block.
+            time = max(at.time, snapshot.schedule.due_time(slot.tick)) if slot.tick else at.time
+            chains = CallChains(slot.chain_id, reads, self.other_chains, time)
         return PerformerCall(
             definition_hash=view.definition_hash,
             execution_id=slot.execution_id,
@@ -88,6 +95,7 @@ class Invocation:
             kind=slot.kind,
             awaited=self.awaited,
             chain=chain,
+            open_chain=open_no_chain if chains is None else chains.open,
             is_speculative=snapshot.is_speculative,
         )
 

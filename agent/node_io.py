@@ -15,6 +15,7 @@ from agent.handlers import Handlers, Invocation
 from agent.message_lanes import MessageLanes, current_ticket
 from agent.metrics import AgentMetrics
 from agent.next_tick import next_tick
+from agent.other_chains import OtherChains
 from agent.proposal_conflicts import ProposalConflict, ProposalConflicts
 from agent.read_point import read_point_of
 from agent.refusal_log import RefusalLog
@@ -84,6 +85,8 @@ class Connections:
     streams or the executions that trigger it with `after`.
     """
     workers: WorkerCheck = field(default_factory=WorkerCheck)
+    other_chains: OtherChains = field(default_factory=dict)
+    """The chains that local workflows may read. Releases use their creator's connections."""
 
 
 @dataclass(slots=True)
@@ -223,6 +226,11 @@ class NodeIO:
         own = None if release is None else await self.connections.handlers.releases.chain(release.creator)
         return self.reader.chain if own is None else own
 
+    def _other_chains_for(self, release: ReleaseId | None) -> OtherChains:
+        if release is None:
+            return self.connections.other_chains
+        return self.connections.handlers.releases.other_chains(release.creator)
+
     def check_release(self, release: ReleaseId, definition_hash: bytes) -> Rejection | None:
         """Reject a release unless it is accepted now, has loaded, and compiled to the definition."""
         try:
@@ -237,7 +245,8 @@ class NodeIO:
     ) -> ConditionMet | Rejection:
         """Evaluate the phase's trigger condition."""
         try:
-            code = Invocation(request, snapshot, self.identity.operator)
+            others = self._other_chains_for(snapshot.release)
+            code = Invocation(request, snapshot, self.identity.operator, other_chains=others)
             chain = await self._chain_for(snapshot.release)
             outcome = await evaluate_condition(
                 code, chain, self.connections.handlers, self.identity, self._search_cache
@@ -291,8 +300,9 @@ class NodeIO:
                     on_read = partial(self.reader.streams.record_chain_read, request.slot)
                     point = replace(point, on_read=on_read, known_header=self.reader.scanned_head)
                 count = partial(self._count_values_before, request.slot)
+                others = self._other_chains_for(snapshot.release)
                 return await self.connections.handlers.run(
-                    Invocation(request, snapshot, identity.operator, point, met.awaited, count)
+                    Invocation(request, snapshot, identity.operator, point, met.awaited, count, others)
                 )
         except HandlerError as error:
             return Rejection(error.reason, error.detail, frames=error.frames)

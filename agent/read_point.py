@@ -12,7 +12,7 @@ from agent.checks import ChainSnapshot
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
-from hourglass.chain.port import Block, Chain, ChainLog, PhaseView
+from hourglass.chain.port import Block, Chain, ChainLog, ChainState, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
@@ -44,7 +44,7 @@ class ReadBlock:
 class ReadPoint:
     """The chain client and the block that a handler uses for its chain reads."""
 
-    chain: Chain
+    chain: ChainState
     at: ReadBlock
     confirmations: int = 0
     """Number of confirmations that the block needs before a handler reads it. Waiting keeps a reorg from giving
@@ -54,6 +54,8 @@ class ReadPoint:
     """Called before each read."""
     known_header: Block | None = field(default=None, compare=False)
     """A header that the agent has already fetched. It saves a request if it is the header of this block."""
+    is_latest: bool = False
+    """True if operators may read different blocks, because the handler makes an observation."""
 
 
 def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:
@@ -61,7 +63,7 @@ def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:
 
     Handlers that produce observations read at this block, since observations may differ between operators.
     """
-    return ReadPoint(chain, ReadBlock(view.block, view.as_of))
+    return ReadPoint(chain, ReadBlock(view.block, view.as_of), is_latest=True)
 
 
 def attempt_start_read_point(chain: Chain, view: PhaseView, confirmations: int) -> ReadPoint:

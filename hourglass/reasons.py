@@ -651,6 +651,21 @@ class Reason(Enum):
             "`--network`."
 ),
     )
+    CHAIN_NOT_DECLARED = (
+        "chain_not_declared", Fault.AUTHOR,
+        "The handler reads a chain that its workflow does not declare.",
+        "The ID that the handler passed to `ctx.chain.on` is not in the workflow's `chains`.",
+        "Add the chain's ID to `Workflow(..., chains=[...])`.",
+    )
+    ENDPOINT_MISSING = (
+        "endpoint_missing", Fault.OPERATOR,
+        "The operator has no endpoint for a chain that the workflow declares.",
+        "The chain is not in the agent's `chains` setting, or a test or replay does not supply it.",
+        (
+            "Add the chain to `chains`, and restart the agent. In a test, pass `chains={…}`. For a replay, pass "
+            "`--chain-url`."
+        ),
+    )
     STATE_UNAVAILABLE = (
         "state_unavailable", Fault.OPERATOR,
         "The chain endpoint no longer has the state that the handler reads.",

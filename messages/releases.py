@@ -41,6 +41,7 @@ class ReleaseStatus(Enum):
     REJECTED = "rejected"
     INSTALLING = "installing"
     MISSING_SECRET = "missing_secret"
+    MISSING_ENDPOINT = "missing_endpoint"
     FAILED = "failed"
     """Fetching, installing or loading failed. The agent retries with backoff."""
     READY = "ready"

@@ -99,13 +99,15 @@ class BudgetedRpc:
 
 
 async def open_budgeted_rpc(
-    config: ConnectionConfig, requests_per_s: float, stack: AsyncExitStack
+    config: ConnectionConfig, requests_per_s: float, stack: AsyncExitStack, checks_chain_id: bool = False
 ) -> BudgetedRpc:
     """Open the endpoints without sending a request. Raises ChainError if an endpoint's headers cannot be read."""
     budget = ChainBudget(requests_per_s)
     try:
         async with AsyncExitStack() as opened:
-            rpc = await open_endpoints(config, opened, lazy=True, votes_on_head=True, budget=budget)
+            rpc = await open_endpoints(
+                config, opened, lazy=True, votes_on_head=True, budget=budget, always_pooled=checks_chain_id
+            )
             stack.push_async_exit(opened.pop_all())
     except ConfigError as error:
         detail = f"The agent cannot open the creator's connection: {error.reason.code}."

@@ -87,8 +87,8 @@ class Host:
         self._handles = count()
 
     def _describe(self) -> HostStart:
-        chain = self._settings.chain
-        headers = [] if chain is None else [endpoint.headers for endpoint in chain.endpoints]
+        chains = self._settings.chain, *self._settings.other_chains
+        headers = [endpoint.headers for chain in chains if chain is not None for endpoint in chain.endpoints]
         return HostStart(
             settings=self._settings,
             histories=self._histories.snapshot(),
@@ -127,11 +127,11 @@ class Host:
             raise RefusedError(Reason.HTTP_TIMED_OUT, f"The request took over {timeout_s:.3g} s.") from None
         return Response(status, tuple(map(tuple, headers)), body)
 
-    async def request_rpc(self, method: str, *parameters: Any) -> Any:
+    async def request_rpc(self, method: str, *parameters: Any, other_chain: int | None = None) -> Any:
         """Send a JSON-RPC request within the creator's budget. Raises the same errors as `RpcConnection.request`."""
         try:
             async with self.supervisor.use() as host:
-                result: str = await host.call("rpc", method, json.dumps(parameters))
+                result: str = await host.call("rpc", method, json.dumps(parameters), other_chain)
             self._account.event_loop.charge(RPC_ITEM_COST_S * result.count(","))
             return json.loads(result)
         except RefusedError as error:
@@ -168,7 +168,9 @@ class HostedRpc:
 
     url: str
     current_host: Callable[[], Host]
+    other_chain: int | None = None
+    """The chain's ID, or None for the source chain."""
 
     async def request(self, method: str, *parameters: Any) -> Any:
         """Send a JSON-RPC request and return its result. Raises the same errors as `RpcConnection.request`."""
-        return await self.current_host().request_rpc(method, *parameters)
+        return await self.current_host().request_rpc(method, *parameters, other_chain=self.other_chain)

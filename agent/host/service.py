@@ -36,7 +36,7 @@ class Service:
         self._histories: dict[str, SecretHistory] = {}
         self._merge(start.histories)
         self._endpoints = AsyncExitStack()
-        self._rpc: BudgetedRpc | None = None
+        self._rpcs: dict[int | None, BudgetedRpc] = {}
         self._index_stacks: dict[int, AsyncExitStack] = {}
         self._index_responses: dict[int, IndexResponse] = {}
 
@@ -74,14 +74,18 @@ class Service:
         response = await self._gateway.perform(message, Permissions(tuple(hosts), tuple(secrets)), deadline)
         return response.status, response.headers, response.body
 
-    async def rpc(self, method: str, parameters: str) -> str:
+    async def rpc(self, method: str, parameters: str, other_chain: int | None = None) -> str:
         """Perform an RPC request. The parameters and the result are JSON, whose numbers MessagePack cannot hold."""
-        if self._rpc is None:
-            chain, rate = self._settings.chain, self._settings.chain_reads_per_second
+        if other_chain not in self._rpcs:
+            others = {other.chain_id: other for other in self._settings.other_chains}
+            chain = self._settings.chain if other_chain is None else others[other_chain]
+            rate = self._settings.chain_reads_per_second
             assert chain is not None, "the agent sends RPC requests only to a host that has endpoints"
             # Opening never suspends, so no other call can open the connection meanwhile.
-            self._rpc = await open_budgeted_rpc(chain, rate, self._endpoints)
-        return json.dumps(await self._rpc.request(method, *json.loads(parameters)))
+            self._rpcs[other_chain] = await open_budgeted_rpc(
+                chain, rate, self._endpoints, other_chain is not None
+            )
+        return json.dumps(await self._rpcs[other_chain].request(method, *json.loads(parameters)))
 
     async def mirror(self, url: str, size: int) -> bytes | None:
         """Download a bundle."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from hourglass.certificate.slots import ContractKind
-from hourglass.workflow.chain_reads import ChainReader, SeenEvent
+from hourglass.workflow.chain_reads import ChainReader, OpenChain, SeenEvent, open_no_chain
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import (
     Address,
@@ -51,6 +51,8 @@ class PerformerCall:
     """
     report_dropped: Callable[[str], None] | None = field(default=None, repr=False, compare=False)
     """Receives the explanation of the invalid items that were dropped from a keyed stream's value."""
+    open_chain: OpenChain = field(default=open_no_chain, repr=False, compare=False)
+    """Opens any of the operator's chains. The performer restricts it to the chains that the workflow declares."""
 
     @property
     def public_inputs(self) -> tuple[bytes, ...]:

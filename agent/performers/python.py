@@ -53,7 +53,10 @@ from hourglass.secrets.redaction import ConfinedText, redact, shorten_untrusted,
 from hourglass.workflow.chain_reads import (
     ChainReadError,
     ChainSource,
+    OpenChain,
     SeenEvent,
+    is_block_choice,
+    only_declared,
     pack_event,
     serve_chain_read,
 )
@@ -92,6 +95,10 @@ class PythonPerformer:
     """The HTTP gateway access (`Egress`) of each loaded workflow, by definition hash. The key None belongs to the task
     handler.
     """
+    release_chains: tuple[int, ...] = ()
+    """The chains in a release's manifest, which the operator has reviewed. The release can read no others."""
+    workflow_chains: dict[bytes | None, tuple[int, ...]] = field(default_factory=dict)
+    """The chains that each loaded workflow declares, by definition hash."""
     _workflow_indices: dict[bytes, int | None] = field(default_factory=dict)
     """Maps each definition hash to the workflow's index in the worker process. The index is None if the workflow
     disappeared in a reload or restart.
@@ -269,12 +276,16 @@ class PythonPerformer:
         deadline = asyncio.get_running_loop().time() + timeout_s
         services: dict[str, Service] = {"http": partial(self._serve_http, definition, deadline)}
         if work.chain is not None:
-            services["chain"] = partial(self._serve_chain, work.chain.source)
+            own = self.workflow_chains.get(definition, ()) if self.release is None else self.release_chains
+            open_chain = only_declared(own, work.open_chain)
+            services["chain"] = partial(self._serve_chain, work.chain.source, open_chain)
         return services
 
-    async def _serve_chain(self, source: ChainSource, request: Any) -> dict[str, Any]:
-        async with nullcontext() if self.confinement is None else self.confinement.quota.chain_read():
-            return await serve_chain_read(source, request, self._chain_error_detail)
+    async def _serve_chain(self, source: ChainSource, open_chain: OpenChain, request: Any) -> dict[str, Any]:
+        quota = None if self.confinement is None else self.confinement.quota
+        # The wait for a halted chain must not hold a slot that other creators need.
+        async with nullcontext() if quota is None else quota.chain_read(not is_block_choice(request)):
+            return await serve_chain_read(source, request, self._chain_error_detail, open_chain)
 
     def _chain_error_detail(self, error: ChainReadError) -> str:
         """Return the detail that the handler may see. An RPC endpoint's error can quote the operator's API key."""
@@ -563,6 +574,7 @@ class PythonPerformer:
             raise ConfigError(
                 Reason.CODE_DOES_NOT_LOAD, "The release defined different workflows when it was loaded again."
             )
+        self.workflow_chains |= {workflow.definition: workflow.chains for workflow in hello.loaded}
         self.workflow_egress |= self._egress_of(hello.loaded)
         for egress in self.workflow_egress.values():
             egress.prepare()

@@ -30,6 +30,7 @@ HANDLER_REASONS = frozenset(
         Reason.INVALID_DEFINITION,
         Reason.NO_CHAIN,
         Reason.NO_VALUES,
+        Reason.CHAIN_NOT_DECLARED,
         Reason.HTTP_LIMIT_EXCEEDED,
     }
 )
@@ -228,6 +229,7 @@ class LoadedWorkflow(StrictModel):
     has_stream: Annotated[bool, Field(strict=True)] = False
     hosts: tuple[str, ...] = ()
     secrets: tuple[str, ...] = ()
+    chains: tuple[int, ...] = ()
 
 
 class Hello(StrictModel):

@@ -52,6 +52,8 @@ from hourglass.workflow.chain_reads import (
     ChainReadError,
     ChainSource,
     RemoteChainSource,
+    only_declared,
+    open_no_chain,
     unpack_event,
 )
 from hourglass.workflow.compiling import validate_dynamic_condition
@@ -145,6 +147,7 @@ def describe_workflow(workflow: Workflow, release: bytes | None = None) -> Messa
         "has_stream": definition is not None and any(phase.is_stream for phase in definition.phases),
         "hosts": workflow.hosts,
         "secrets": workflow.secrets,
+        "chains": workflow.chains,
         "look_every": [
             (phase.index, phase.look_every_s) for phase in workflow.phases if phase.look_every_s is not None
         ],
@@ -314,6 +317,7 @@ async def first_accepted_event(
 
 def _build_context(workflow: Workflow, request: Message, chain: ChainSource | None) -> Context:
     at = request.get("chain")
+    others = only_declared(workflow.chains, request.get("open_chain", open_no_chain))
     kind = SpeculativeContext if request.get("ahead") else Context
     return kind(
         workflow_name=workflow.name,
@@ -328,7 +332,7 @@ def _build_context(workflow: Workflow, request: Message, chain: ChainSource | No
         deadline=request["deadline"],
         awaited_event=None if request["awaited"] is None else unpack_event(request["awaited"]),
         phases=workflow.phases,
-        reader=None if at is None or chain is None else ChainReader(at[0], at[1], chain),
+        reader=None if at is None or chain is None else ChainReader(at[0], at[1], chain, [], others),
         http_session=_http_session(request),
     )
 
@@ -362,6 +366,7 @@ async def handle_request(workflows: list[Workflow], request: Message, call_agent
     """Handle one request and return its response. Failures become error responses."""
     chain = RemoteChainSource(partial(call_agent, "chain"))
     request["http"] = partial(call_agent, "http")
+    request["open_chain"] = chain.open_chain
     try:
         workflow = workflows[request["workflow"]]
         match request["kind"]:

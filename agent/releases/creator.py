@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from agent.host.client import HostedRpc
+from agent.other_endpoints import other_chain
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.following import AnnouncementFollower
 from agent.releases.jobs import Runtime, Sources
@@ -38,6 +39,12 @@ class CreatorReleases:
         if sources.chain is not None:
             rpc = HostedRpc(sources.chain.rpc.url, lambda: self._state.runtime.host)
             self.chain = replace(sources.chain, rpc=rpc, eigenlayer=None)
+        self.other_chains = {
+            other.chain_id: other_chain(
+                other, HostedRpc(other.rpc_url, lambda: self._state.runtime.host, other.chain_id)
+            )
+            for other in sources.other_chains
+        }
         self._retired: list[Runtime] = []
         """Runtimes with earlier settings, which are closed once their jobs have ended."""
         self.advertised: dict[bytes, ReleaseState] = {}

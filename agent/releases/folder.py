@@ -221,4 +221,5 @@ def _decode_record(fields: Mapping[str, Any]) -> Record:
         tuple(map(str, fields.get("wheels", ()))),
         fields.get("is_approved") is True,
         fields.get("needs_no_approval") is True,
+        tuple(map(int, fields.get("chains", ()))),
     )

@@ -13,6 +13,7 @@ from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
 from agent.sandbox.confinement import Confinement
 from hourglass.chain.client import EvmChain
+from hourglass.chain.destination_config import AgentChainConfig
 from hourglass.chain.releases import Announcement, Announcements
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
@@ -70,6 +71,13 @@ class Sources:
     runtime: Callable[[CreatorConfig], Runtime]
     chain: EvmChain | None = None
     """The agent's chain client. Each creator gets a copy that sends its requests through the creator's host."""
+    other_chains: tuple[AgentChainConfig, ...] = ()
+
+    @property
+    def chain_ids(self) -> set[int]:
+        """The chains that releases can read."""
+        source = () if self.chain is None else (self.chain.chain_id,)
+        return {*source, *(other.chain_id for other in self.other_chains)}
 
 
 @dataclass(slots=True, eq=False)

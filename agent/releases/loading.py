@@ -39,6 +39,7 @@ async def load_release(
             if entry.definition and performer.plain_definitions[spec] != bytes.fromhex(entry.definition)
         ]
         if not differing:
+            performer.release_chains = manifest.chains
             yield performer
             return
     # Raised outside the performer's task group, which would wrap it in an exception group.

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 
 import structlog
 
+from agent.other_chains import OtherChains
 from agent.performers.port import Performer
 from agent.releases.config import ReleasesConfig
 from agent.releases.creator import CreatorReleases
@@ -67,6 +68,11 @@ class ReleaseManager:
         """Return the creator's own chain connection, or None if the creator is not accepted."""
         releases = self._creators.get(creator)
         return None if releases is None else releases.chain
+
+    def other_chains(self, creator: Address) -> OtherChains:
+        """Return the creator's connections to the operator's other chains."""
+        releases = self._creators.get(creator)
+        return {} if releases is None else releases.other_chains
 
     def max_calls(self, creator: Address) -> int | None:
         """Return the creator's limit on concurrent calls, or None if the creator is not accepted."""

@@ -46,7 +46,8 @@ async def follow_releases(
         protected=protected_paths(config.model_copy(update={"releases": None}), settings_file),
         chain_slots=SharedSlots(CHAIN_READ_SLOTS),
         chain=config.chain,
+        other_chains=config.chains,
     )
-    sources = Sources(contract, head_time, runtime, chain)
+    sources = Sources(contract, head_time, runtime, chain, config.chains)
     async with ReleaseManager.open(config.releases, sources, changed_settings) as manager:
         yield manager

@@ -1,7 +1,7 @@
 """Decides whether a release may run, which state it is in, and which releases to evict. Does no I/O.
 
     announced ─▶ waiting for delay or approval ─▶ installing ─▶ ready
-                 └▶ rejected (at any time)        └▶ failed, missing secret
+                 └▶ rejected (at any time)        └▶ failed, missing secret or endpoint
 
 The delay is the operator's time for review. It counts only the time in which a running agent saw the announcement and
 held the bundle, because only then is the operator alerted and able to read the code.
@@ -81,6 +81,8 @@ class Record:
     """True if the release has run since it was announced, while its creator had a `delay_s`. It then stays accepted if
     the operator removes that setting.
     """
+    chains: tuple[int, ...] = ()
+    """The IDs of the chains that the release declares."""
 
 
 def observe(record: Record | None, announced_at: int) -> Record:
@@ -99,7 +101,17 @@ def reviewed(record: Record, step_s: int, poll_interval_s: float) -> Record:
 
 def downloaded(record: Record, manifest: Manifest) -> Record:
     """Return the record after a successful download."""
-    return replace(record, secrets=manifest.secrets, hosts=manifest.hosts if manifest.secrets else ())
+    return replace(
+        record,
+        secrets=manifest.secrets,
+        hosts=manifest.hosts if manifest.secrets else (),
+        chains=manifest.chains,
+    )
+
+
+def missing_chains(record: Record, available: Collection[int]) -> tuple[int, ...]:
+    """Return the release's chains for which the operator has no endpoint."""
+    return tuple(chain_id for chain_id in record.chains if chain_id not in available)
 
 
 def hold(record: Record, decision: Decision | None, delay_s: float | None, now: int) -> ReleaseState | None:
@@ -119,13 +131,21 @@ def hold(record: Record, decision: Decision | None, delay_s: float | None, now: 
 
 
 def accepted_state(
-    record: Record, missing_secrets: Collection[str], is_installing: bool, is_stale: bool = False
+    record: Record,
+    missing_secrets: Collection[str],
+    is_installing: bool,
+    is_stale: bool = False,
+    missing_chains: Collection[int] = (),
 ) -> ReleaseState:
     """Return the state of a release that the operator has accepted. A stale one loaded only with other settings."""
     if record.failure is not None:
         return ReleaseState(ReleaseStatus.FAILED, _failure_text(record))
     if missing_secrets:
         return ReleaseState(ReleaseStatus.MISSING_SECRET, ", ".join(missing_secrets))
+    if missing_chains:
+        return ReleaseState(
+            ReleaseStatus.MISSING_ENDPOINT, ", ".join(f"chain {each}" for each in missing_chains)
+        )
     if record.has_loaded and not is_stale:
         return ReleaseState(ReleaseStatus.READY)
     return ReleaseState(ReleaseStatus.INSTALLING if is_installing else ReleaseStatus.ANNOUNCED)

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
+from agent.other_chains import OtherChains
 from agent.performers.port import Performer
 from hourglass.chain.port import Chain
 from hourglass.errors import HandlerError
@@ -31,6 +32,10 @@ class Releases(Protocol):
 
     async def chain(self, creator: Address) -> Chain | None:
         """Return the creator's separate chain connection, or None if there is none. Raises ChainError."""
+        ...
+
+    def other_chains(self, creator: Address) -> OtherChains:
+        """Return the creator's connections to the operator's other chains."""
         ...
 
     def max_calls(self, creator: Address) -> int | None:
@@ -72,6 +77,10 @@ class NoReleases:
     async def chain(self, creator: Address) -> Chain | None:
         """Return no connection."""
         return None
+
+    def other_chains(self, creator: Address) -> OtherChains:
+        """Return no chains."""
+        return {}
 
     def max_calls(self, creator: Address) -> int | None:
         """Return None, because no creator is accepted."""

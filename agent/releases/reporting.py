@@ -11,11 +11,11 @@ class ReleaseRow(TypedDict):
     creator: str
     digest: str
     state: str
-    """`announced`, `waiting_for_delay`, `waiting_for_approval`, `rejected`, `installing`, `missing_secret`, `failed` or
-    `ready`.
+    """`announced`, `waiting_for_delay`, `waiting_for_approval`, `rejected`, `installing`, `missing_secret`,
+    `missing_endpoint`, `failed` or `ready`.
     """
     detail: str
-    """The missing secrets' names, or a failure's reason code and cause."""
+    """The missing secrets or chains, or a failure's reason code and cause."""
     until: int | None
     """The Unix time at which the delay ends, while the release waits for it."""
 

@@ -68,6 +68,7 @@ class ConfinedRuntime(Downloader):
         chain_slots: The pool that the chain reads of all creators share.
         histories: The histories of the creator's secrets, which outlive a change of settings.
         chain: The endpoints of the creator's RPC connection.
+        other_chains: The endpoints of the other chains that releases may declare.
     """
 
     def __init__(
@@ -79,6 +80,7 @@ class ConfinedRuntime(Downloader):
         chain_slots: SharedSlots,
         histories: SharedHistories | None = None,
         chain: ConnectionConfig | None = None,
+        other_chains: tuple[ConnectionConfig, ...] = (),
     ) -> None:
         self._environment = {**environment, **config.environment}
         loads_with = sys.version, __version__, sorted(self._environment.items()), config.limits.model_dump()
@@ -93,6 +95,7 @@ class ConfinedRuntime(Downloader):
             egress=config.egress,
             private_mirrors=config.private_mirrors,
             chain=chain,
+            other_chains=other_chains,
             chain_reads_per_second=config.limits.chain_reads_per_second,
         )
         self.host = Host(settings, config.address, self._quota, self.known_secrets, histories)
@@ -148,8 +151,9 @@ class ConfinedRuntimes:
         protected: tuple[Path, ...],
         chain_slots: SharedSlots,
         chain: ConnectionConfig | None = None,
+        other_chains: tuple[ConnectionConfig, ...] = (),
     ) -> None:
-        self._chain = chain
+        self._chain, self._other_chains = chain, other_chains
         self._shared = store, environment, protected, chain_slots
         self._histories: dict[str, SharedHistories] = {}
 
@@ -158,4 +162,4 @@ class ConfinedRuntimes:
         ConfigError.
         """
         histories = self._histories.setdefault(config.address.lower(), SharedHistories())
-        return ConfinedRuntime(config, *self._shared, histories, self._chain)
+        return ConfinedRuntime(config, *self._shared, histories, self._chain, self._other_chains)

@@ -104,6 +104,7 @@ class CreatorState:
             self.missing_secrets.get(digest, ()),
             self.is_preparing(digest),
             self.is_stale(digest),
+            policy.missing_chains(self.records[digest], self.sources.chain_ids),
         )
 
     def is_stale(self, digest: bytes) -> bool:

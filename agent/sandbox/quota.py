@@ -91,12 +91,15 @@ class Quota:
         self._chain_reads = TokenBucket(rate, rate * CHAIN_READ_BURST_S)
 
     @asynccontextmanager
-    async def chain_read(self) -> AsyncIterator[None]:
+    async def chain_read(self, needs_slot: bool = True) -> AsyncIterator[None]:
         """Wait until the author may read the chain, and hold one of the shared slots meanwhile."""
         async with self._chain_turn:
             if debt_s := self._chain_reads.debt_s:
                 await asyncio.sleep(debt_s)
             self._chain_reads.spend(1)
+        if not needs_slot:
+            yield
+            return
         async with self.chain_slots.slot(self):
             yield
 

@@ -39,6 +39,7 @@ HANDLER_REASONS = frozenset(
         Reason.RESULT_TOO_LARGE,
         Reason.SECRET_IN_RESULT,
         Reason.SECRET_MISSING,
+        Reason.ENDPOINT_MISSING,
     }
 )
 """Failures that show that the operator means to serve the workflow."""

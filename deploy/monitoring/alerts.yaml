@@ -41,7 +41,7 @@ groups:
 
       - alert: HourglassReleaseFails
         expr: >-
-          hourglass_agent_releases{state=~"failed|missing_secret"} > 0
+          hourglass_agent_releases{state=~"failed|missing_secret|missing_endpoint"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -54,6 +54,25 @@ class WatchedChainConfig(ConnectionConfig):
         return DestinationSettings(state_machine=self.deliveries, **shared)
 
 
+class AgentChainConfig(ConnectionConfig):
+    """A chain other than the source chain that an agent reads."""
+
+    deliveries: ChecksummedAddress | None = None
+    """Address of the chain's `RemoteDeliveries` contract. Only phases that wait for a delivery there need it."""
+    confirmations: int = Field(default=1, ge=1)
+    """Number of blocks that must follow the block that a deterministic handler reads. A higher value protects against
+    deeper reorgs and delays the handler. It does not change which block is read.
+    """
+
+    def format_setting_name(self, name: str) -> str:
+        """Format a setting's name for use in an error message."""
+        return f"`{name}` of chain {self.chain_id} in `chains`"
+
+    def advice_for(self, reason: Reason) -> str:
+        """Return the remedy for an error, referring to this chain's entry in `chains`."""
+        return destination_advice(self.chain_id, reason)
+
+
 class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     """A destination chain on which a node or a command also sends transactions."""
 
@@ -67,6 +86,17 @@ class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     """
 
 
+def destinations_of(chains: Sequence[AgentChainConfig | WatchedChainConfig]) -> list[WatchedChainConfig]:
+    """Return the chains that have a `RemoteDeliveries` contract."""
+    return [
+        chain
+        if isinstance(chain, WatchedChainConfig)
+        else WatchedChainConfig(**{name: value for name, value in chain if name != "confirmations"})
+        for chain in chains
+        if chain.deliveries is not None
+    ]
+
+
 def check_destination_chains(source: ChainConfig, chains: Sequence[OtherChainConfig]) -> None:
     """Raise ValueError if the settings do not allow results to be delivered to the destination chains."""
     if chains and source.reports is None:
@@ -74,9 +104,11 @@ def check_destination_chains(source: ChainConfig, chains: Sequence[OtherChainCon
     check_watched_chains(source, chains)
 
 
-def check_watched_chains(source: ChainConfig, chains: Sequence[WatchedChainConfig]) -> None:
+def check_watched_chains(
+    source: ChainConfig, chains: Sequence[AgentChainConfig | WatchedChainConfig]
+) -> None:
     """Raise ValueError if destination chains are set without `chain.deliveries`, or if a chain ID is repeated."""
-    if chains and source.deliveries is None:
+    if any(chain.deliveries for chain in chains) and source.deliveries is None:
         raise ValueError(
             "`chains` needs `chain.deliveries`: set it to the address of the Deliveries contract"
         )

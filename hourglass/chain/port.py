@@ -118,6 +118,32 @@ class ExecutionView:
     """The phases that have ended and no longer block other phases."""
 
 
+class ChainState(Protocol):
+    """The reads of `Chain` that handlers need. They work on a chain without a state machine."""
+
+    async def head(self) -> Block:
+        """Return the endpoint's head block."""
+        ...
+
+    async def block(self, number: BlockNumber) -> Block | None:
+        """Return the block with this number, or None."""
+        ...
+
+    async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
+        """Call a contract at exactly this block."""
+        ...
+
+    async def balance_at(self, account: Address, block: Block) -> int:
+        """Return the account's balance in wei at exactly this block."""
+        ...
+
+    async def logs_matching(
+        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+    ) -> tuple[ChainLog, ...]:
+        """Return a contract's logs in an inclusive block range."""
+        ...
+
+
 class Chain(Protocol):
     """Access to one state machine on one chain. Every method has a timeout and may raise ChainError."""
 

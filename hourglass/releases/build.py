@@ -11,7 +11,13 @@ from hourglass.project.workflow_files import find_module_file, load_workflow, re
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
-from hourglass.releases.manifest import FIRST_FORMAT, PROJECT_ROOTS_FORMAT, Dependency, Manifest, WorkflowEntry
+from hourglass.releases.manifest import (
+    FIRST_FORMAT,
+    PROJECT_ROOTS_FORMAT,
+    Dependency,
+    Manifest,
+    WorkflowEntry,
+)
 from hourglass.releases.selection import read_lock, read_project
 from hourglass.releases.source_checks import find_uses
 from hourglass.releases.text import escaped, quoted
@@ -45,12 +51,14 @@ def build_bundle(
     workflows = {spec: load_workflow(str(root / spec)) for spec in sorted(relative_specs)}
     _check_imports(root, set(sys.modules) - modules_before, files)
     uses = find_uses(files, (spec.partition(":")[0] for spec in relative_specs))
+    chains = tuple(sorted({chain_id for workflow in workflows.values() for chain_id in workflow.chains}))
     manifest = Manifest(
         tuple(sorted(_entry(workflow, spec) for spec, workflow in workflows.items())),
         tuple(sorted({host for workflow in workflows.values() for host in workflow.hosts})),
         tuple(sorted({name for workflow in workflows.values() for name in workflow.secrets})),
         dependencies,
-        format=PROJECT_ROOTS_FORMAT if uses.needs_project_roots else FIRST_FORMAT,
+        format=PROJECT_ROOTS_FORMAT if uses.needs_project_roots or chains else FIRST_FORMAT,
+        chains=chains,
     )
     return pack_bundle(manifest, files)
 
@@ -83,7 +91,11 @@ def _relative_spec(root: Path, spec: str, files: Mapping[str, bytes]) -> str:
     location, colon, name = spec.rpartition(":") if not spec.endswith(".py") else (spec, "", "")
     found = root / location if location.endswith(".py") else find_module_file(root, location)
     file = None if found is None else found.resolve()
-    if file is None or not file.is_relative_to(root) or (path := file.relative_to(root).as_posix()) not in files:
+    if (
+        file is None
+        or not file.is_relative_to(root)
+        or (path := file.relative_to(root).as_posix()) not in files
+    ):
         raise ReleaseError(
             Reason.BUNDLE_INCOMPLETE, f"The workflow {quoted(spec)} is not among the project's bundled files."
         )

@@ -56,12 +56,14 @@ class BundleDiff:
     patch: str
     """A unified diff, with Python files first and unprintable characters escaped."""
     is_truncated: bool
+    chains: Changes
 
     def summary(self) -> str:
         """Return one line for each changed permission, dependency, workflow and file."""
         lists = {
             "host": self.hosts,
             "secret": self.secrets,
+            "chain": self.chains,
             "dependency": self.dependencies,
             "workflow": self.workflows,
         }
@@ -114,7 +116,10 @@ def diff_bundles(old: Bundle | None, new: Bundle, max_chars: int = MAX_PATCH_CHA
             files.append(FileChange(path, "modified" if path in new.files else "removed", is_shown))
     earlier = _entries(old.manifest) if old else ((), (), (), ())
     workflows, hosts, secrets, dependencies = map(_changes, earlier, _entries(new.manifest))
-    return BundleDiff(workflows, hosts, secrets, dependencies, tuple(files), "\n".join(patch), is_truncated)
+    chains = _changes([*map(str, old.manifest.chains if old else ())], [*map(str, new.manifest.chains)])
+    return BundleDiff(
+        workflows, hosts, secrets, dependencies, tuple(files), "\n".join(patch), is_truncated, chains
+    )
 
 
 def _entries(manifest: Manifest) -> tuple[Sequence[str], ...]:

@@ -15,6 +15,7 @@ MAX_MANIFEST_BYTES = 1 * MIB
 MAX_WORKFLOWS = 32
 MAX_HOSTS = 256
 MAX_SECRETS = 64
+MAX_CHAINS = 32
 MAX_DEPENDENCIES = 200
 MAX_HASHES = 1_000
 """The maximum number of hashes per dependency. A lock file has one hash for each published file of a package version,

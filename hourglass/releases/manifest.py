@@ -16,11 +16,11 @@ from hourglass.reasons import Reason
 from hourglass.releases import limits
 from hourglass.releases.paths import check_path
 from hourglass.releases.text import quoted
-from hourglass.workflow.declarations import is_host, is_secret_name
+from hourglass.workflow.declarations import is_chain_id, is_host, is_secret_name
 
 FIRST_FORMAT, PROJECT_ROOTS_FORMAT = 1, 2
-"""The formats have the same fields. The second marks code that imports from the project folder or `src`, although the
-workflow's file is not directly below it. Earlier agents would not find those modules, so they must reject the bundle.
+"""The second format marks a bundle that earlier agents cannot run, and must therefore reject. It declares `chains`, or
+its code imports from the project folder or `src`, although the workflow's file is not directly below it.
 """
 MANIFEST_PATH = "hourglass-release.json"
 
@@ -97,6 +97,8 @@ class Manifest:
     """The names of the secrets that operators must supply."""
     dependencies: tuple[Dependency, ...] = ()
     format: int = FIRST_FORMAT
+    chains: tuple[int, ...] = ()
+    """The IDs of the chains that handlers may read through `ctx.chain.on`."""
 
     def __post_init__(self) -> None:
         if type(self.format) is not int or not FIRST_FORMAT <= self.format <= PROJECT_ROOTS_FORMAT:
@@ -108,6 +110,11 @@ class Manifest:
         _check_list("workflows", self.names, limits.MAX_WORKFLOWS, minimum=1)
         _check_list("hosts", self.hosts, limits.MAX_HOSTS)
         _check_list("secrets", self.secrets, limits.MAX_SECRETS)
+        if self.chains and self.format == FIRST_FORMAT:
+            raise _invalid(f"Format {FIRST_FORMAT} has no chains.")
+        if not all(map(is_chain_id, self.chains)):
+            raise _invalid("The chains must be positive integers below 2**53.")
+        _check_list("chains", self.chains, limits.MAX_CHAINS)
         pins = [(dependency.name, dependency.marker) for dependency in self.dependencies]
         _check_list("dependencies", pins, limits.MAX_DEPENDENCIES)
 
@@ -126,6 +133,8 @@ class Manifest:
         for entry in fields["workflows"]:
             if not entry["definition"]:
                 del entry["definition"]
+        if not self.chains:
+            del fields["chains"]  # so that earlier bundles keep their digests
         return json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()
 
     @classmethod
@@ -155,6 +164,7 @@ class Manifest:
                     for entry in fields["dependencies"]
                 ),
                 format=fields["format"],
+                chains=tuple(fields.get("chains", ())),
             )
         except (ValueError, TypeError, KeyError, RecursionError):
             raise _invalid("It is not a JSON object with the documented fields.") from None

@@ -115,7 +115,10 @@ async def _rerun(
             ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
         )
     except (HandlerError, RefusedError) as error:
-        if isinstance(error, ChainReadError) and error.reason is not Reason.TOO_MANY_READS:
+        if isinstance(error, ChainReadError) and error.reason not in (
+            Reason.TOO_MANY_READS,
+            Reason.CHAIN_NOT_DECLARED,
+        ):
             return compared(
                 ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
             )

@@ -3,11 +3,12 @@
 Recordings do not include the state of other contracts, so the RPC endpoint must still have the state of that block.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from agent.checks import Identity
 from agent.condition import ConditionMet, reconstruct_condition_met
 from agent.handlers import Handlers, Invocation
+from agent.other_chains import OtherChains
 from agent.read_point import ReadBlock, first_block_at_or_after, read_point_of
 from hourglass.chain.port import Chain
 from hourglass.chain.starting_event import find_starting_event
@@ -26,6 +27,7 @@ class HistoricalChain:
     chain: Chain
     deliveries: Address | None = None
     """The address of the `Deliveries` contract, needed for phases that wait for a delivery."""
+    others: OtherChains = field(default_factory=dict)
 
     async def add_chain_context(
         self, code: Invocation, ended_at: ChainTime, me: Identity, handlers: Handlers
@@ -36,6 +38,7 @@ class HistoricalChain:
         The copy gets the data that the phase waited for, and the block at which the handler reads the chain. A
         recording stores only timestamps, so the block numbers are looked up on the chain.
         """
+        code = replace(code, other_chains=self.others)
         evidence, phase = code.snapshot, code.snapshot.phase
         began, ended = (
             await self._find_block_at_time(evidence.view.started_at),

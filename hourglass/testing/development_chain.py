@@ -169,6 +169,21 @@ MAX_IDLE_BATCHES = 10
 """The number of intervals without a transaction after which anvil returns to mining one block per transaction."""
 
 
+async def follow_clock(chain: DevelopmentChain, source: DevelopmentChain) -> None:
+    """Mine blocks until cancelled, so that `chain` gets a block after each of the source chain's, even after a jump."""
+
+    async def head_time(of: DevelopmentChain) -> int:
+        return int((await of.request("eth_getBlockByNumber", "latest", False))["timestamp"], 16)
+
+    while True:
+        await asyncio.sleep(MINING_POLL_S)
+        with suppress(ChainError):  # a test may have stopped a chain for a while
+            if await head_time(chain) <= (target := await head_time(source)):
+                await chain.mine()
+                if await head_time(chain) < target:
+                    await chain.mine_at(target)
+
+
 async def keep_mining(chain: DevelopmentChain) -> None:
     """Keep mining blocks until cancelled.
 

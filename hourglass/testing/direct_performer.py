@@ -91,7 +91,7 @@ class DirectPerformer:
         return python_worker.reduce(self._find_workflow(reduction.definition_hash), request)
 
     def _request(self, work: PerformerCall, timeout_s: float) -> dict[str, Any]:
-        request = build_worker_request(work)
+        request = build_worker_request(work) | {"open_chain": work.open_chain}
         if self.egress is not None:
             request["http"] = partial(
                 self.egress.serve, deadline=asyncio.get_running_loop().time() + timeout_s

@@ -8,6 +8,7 @@ from agent.handlers import encode_stream_tick, require_max_size, require_value_s
 from agent.performers.python_worker import encode_result
 from hourglass.certificate.slots import ContractKind
 from hourglass.testing.contract_answers import StubChain
+from hourglass.testing.mock_chains import StubChains
 from hourglass.workflow.authored_phase import Handler, Phase
 from hourglass.workflow.context import Context, EarlyStop
 from hourglass.workflow.definition import MAX_RESULT_BYTES, PhaseDefinition
@@ -25,7 +26,9 @@ async def run_checked(phase: Phase[Any], context: Context, function: Handler[Any
     if (reader := context.reader) is not None and isinstance(reader.source, StubChain):
         # The limits apply to one call, and a test may use its context for several.
         source = replace(reader.source, budget=ReadBudget())
-        context = replace(context, reader=replace(reader, source=source, failures=[]))
+        if isinstance(others := reader.open_chain, StubChains):
+            others = replace(others, source=source)
+        context = replace(context, reader=replace(reader, source=source, failures=[], open_chain=others))
     try:
         value = await function(context)
     except EarlyStop as early_stop:

@@ -8,6 +8,7 @@ from typing import Any
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
 from hourglass.testing.handler_checks import check_reduced_size, run_checked
+from hourglass.testing.mock_chains import ChainSpecs, StubChains, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.alarms import Found, is_alarm
@@ -40,6 +41,7 @@ def context_for(
     trigger_data: bytes | None = None,
     operator: bytes = bytes(20),
     chain: Mapping[Address | str, ContractSpec] | None = None,
+    chains: ChainSpecs | None = None,
     block: int = 1,
     time: int = 0,
     awaited: SeenEvent | None = None,
@@ -64,6 +66,7 @@ def context_for(
         operator: The operator's 20-byte address.
         chain: Mock contracts that the handler reads through `ctx.chain`, in the format of
             `hourglass.testing.contract_answers`.
+        chains: Mock contracts of the workflow's `chains` by chain ID, each in the format of `chain`.
         block: The block number that `ctx.chain` reports.
         time: The block timestamp that `ctx.chain` reports.
         awaited: The event that met the phase's condition. Build the event with `logged`.
@@ -103,7 +106,9 @@ def context_for(
         operator=Address(operator),
         deadline=ChainTime(0),
         awaited_event=awaited,
-        reader=None if chain is None else _build_chain_reader(chain, BlockNumber(block), ChainTime(time)),
+        reader=None
+        if chain is None and chains is None
+        else _build_chain_reader(phase, chain or {}, chains, BlockNumber(block), ChainTime(time)),
         http_session=HttpSession(partial(mock_egress(phase.permissions, http, secrets).serve, deadline=inf)),
     )
 
@@ -127,9 +132,15 @@ def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
 
 
 def _build_chain_reader(
-    chain: Mapping[Address | str, ContractSpec], block: BlockNumber, time: ChainTime
+    phase: Phase[Any],
+    chain: Mapping[Address | str, ContractSpec],
+    chains: ChainSpecs | None,
+    block: BlockNumber,
+    time: ChainTime,
 ) -> ChainReader:
-    return ChainReader(block, time, StubChain(build_mock_contracts(chain), block))
+    source, declared = StubChain(build_mock_contracts(chain), block), phase.permissions.chains
+    others = StubChains(declared, build_mock_chains(chains, declared), source, time)
+    return ChainReader(block, time, source, open_chain=others)
 
 
 def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:

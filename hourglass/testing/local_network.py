@@ -21,7 +21,7 @@ from hourglass.testing.deployment import (
     deploy_local,
     local_operator_set_id,
 )
-from hourglass.testing.development_chain import keep_mining
+from hourglass.testing.development_chain import follow_clock, keep_mining
 from hourglass.testing.forked_nodes import preload
 from hourglass.testing.handler_access import HandlerAccess
 from hourglass.testing.nats_server import (
@@ -90,6 +90,8 @@ class NetworkPlan:
     chain_id: int = DEFAULT_CHAIN_ID
     chains: int = 1
     """The number of chains. With 2, a destination chain with the next chain ID is started as well."""
+    declared_chains: tuple[int, ...] = ()
+    """The IDs of the chains that workflows read. Each additional chain starts as a copy of the source chain."""
     chain_port: int | None = None
     block_s: float | None = None
     """The interval between blocks once the network has started, in seconds. If the value is None, each transaction is
@@ -139,6 +141,8 @@ class LocalNetwork:
     mailbox: Address | None = None
     """The TaskMailbox address, if a TaskMailbox is deployed."""
     second: SecondChain | None = None
+    read_chains: list[Anvil] = field(default_factory=list)
+    """The chains that run only because a workflow declares them."""
 
     @property
     def network_file(self) -> Path:
@@ -243,6 +247,9 @@ async def start_local(
                 f"chain {destination.chain_id} (anvil) on {destination.rpc_url}, with the same operator tables"
             )
             stack.callback(asyncio.create_task(keep_mining(destination)).cancel)
+        for chain_id in plan.declared_chains:
+            if not 0 <= chain_id - plan.chain_id < plan.chains:
+                network.read_chains.append(await stack.enter_async_context(Anvil.start(chain_id=chain_id)))
         mining = asyncio.create_task(keep_mining(anvil))
         stack.callback(mining.cancel)
         stack.push_async_callback(_stop_nodes, network)
@@ -252,6 +259,12 @@ async def start_local(
             network.aggregators.append(_build_aggregator(network, plan, number, account))
         if prepare is not None:
             await prepare(network)
+        for other in network.read_chains:
+            # The copy has the project's mock contracts at the same addresses.
+            await other.request("anvil_loadState", await anvil.request("anvil_dumpState"))
+        for other in (*network.read_chains, *(() if network.second is None else (network.second.anvil,))):
+            if other.chain_id in plan.declared_chains:
+                stack.callback(asyncio.create_task(follow_clock(other, anvil)).cancel)
         async with asyncio.TaskGroup() as group:
             for node in (*network.aggregators, *network.agents):
                 group.create_task(_start_nodes(node, announce))
@@ -300,7 +313,7 @@ def _build_agent(
     network: LocalNetwork, network_plan: NetworkPlan, plan: OperatorPlan, keys: OperatorSecrets
 ) -> LocalNode:
     folder = NodeFolder.make(network.folder, plan.name)
-    settings = {
+    settings: dict[str, Any] = {
         "chain": _chain_settings(network),
         "bus": bus_settings(network.nats, agent_consumer_name(keys.account.address)),
         "journal": str(folder.node_path / "journal.sqlite"),
@@ -317,6 +330,8 @@ def _build_agent(
         settings["releases"] = _releases_settings(network, folder, plan.releases, settings["egress"])
     if network.second is not None:
         settings["chains"] = [network.second.agent_settings()]
+    for other in network.read_chains:
+        settings.setdefault("chains", []).append({"chain_id": other.chain_id, "rpc_url": other.rpc_url})
     return LocalNode(plan.name, keys.account, _build_node_process(folder, plan.name, "agent", settings))
 
 

@@ -7,6 +7,7 @@ from typing import Protocol
 from agent import node as agent_node
 from agent.egress.egress import Egress
 from agent.node_io import Connections
+from agent.other_chains import OtherChains
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
 from hourglass.certificate.digests import definition_hash
@@ -49,6 +50,7 @@ class NodeHost(Protocol):
     agent_nodes: dict[Address, agent_node.AgentNode]
     aggregator_nodes: list[aggregator_node.AggregatorNode]
     collector: str | None
+    other_chains: OtherChains
 
 
 def start_agent(
@@ -78,6 +80,7 @@ def start_agent(
     connections = Connections(
         network.chain, bus, signer, handlers, mailbox, initiators=MemoryInitiators(network.chain)
     )
+    connections.other_chains = network.other_chains
     return asyncio.create_task(agent_node.run(config, connections, on_ready))
 
 

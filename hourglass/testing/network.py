@@ -24,6 +24,7 @@ import aiohttp
 
 from agent import node as agent_node
 from agent.journal.sqlite import Journal
+from agent.other_chains import OtherChain, OtherChains
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
 from hourglass.certificate.digests import approval_digest
@@ -54,6 +55,7 @@ from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.handlers import logged
 from hourglass.testing.memory_nodes import POLL_S, start_agent, start_aggregator, stop_nodes
 from hourglass.testing.memory_settings import operator_table_rows
+from hourglass.testing.mock_chains import ChainSpecs, MockChain, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.phase_waits import parse_status, wait_for_status
@@ -129,6 +131,8 @@ class MemoryNetwork:
     _signers: list[Signer] = field(default_factory=list)
     _listeners: list[Listener] = field(default_factory=list)
     _aggregator_starts: list[Callable[[], asyncio.Task[None]]] = field(default_factory=list)
+    other_chains: OtherChains = field(default_factory=dict)
+    """The mock chains behind `ctx.chain.on`, by chain ID."""
 
     async def execute(self, payload: bytes | Struct = b"") -> ExecutionId:
         """Start an execution of the workflow.
@@ -701,6 +705,7 @@ async def memory_network(
     chain: Mapping[Address | str, ContractSpec] | None = None,
     http: MockHttp | None = None,
     secrets: Mapping[str, str | MockSecret] | None = None,
+    chains: ChainSpecs | None = None,
 ) -> AsyncIterator[MemoryNetwork]:
     """Run a workflow on an in-memory network for the duration of an `async with` block.
 
@@ -729,6 +734,8 @@ async def memory_network(
         http: Mocks the servers behind `ctx.http`: a function from `httpx.Request` to `httpx.Response`, or an httpx
             transport. Only the workflow's declared hosts are reachable.
         secrets: The values of the workflow's secrets by name, each a string or a `MockSecret`.
+        chains: Mock contracts of the workflow's `chains` by chain ID, each in the format of `chain`. These chains have
+            one block per second, and follow the source chain's clock.
 
     Yields:
         The running network.
@@ -778,6 +785,10 @@ async def memory_network(
     operators = tuple(account.address for account in operator_accounts)
     network = MemoryNetwork(ledger, hub, endpoint, workflow_id, operators, collector=collector)
     network.consumer_errors = consumer_errors
+    network.other_chains = {
+        chain_id: OtherChain(MockChain(contracts, ledger, ledger.head.timestamp))
+        for chain_id, contracts in build_mock_chains(chains, workflow.chains).items()
+    }
     async with AsyncExitStack() as stack:
         stack.enter_context(noting_consumer_errors(consumer_errors))
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hourglass-")))

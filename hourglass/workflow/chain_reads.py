@@ -4,7 +4,7 @@ The handler process has no RPC endpoint. It forwards reads to its agent through 
 serves them with `serve_chain_read`.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any, Protocol, TypeVar
@@ -118,6 +118,26 @@ class ChainSource(Protocol):
         ...
 
 
+OpenChain = Callable[[int], Awaitable["ChainReader"]]
+"""Returns one handler call's reader for a chain ID. Raises ChainReadError."""
+
+
+def only_declared(declared: Collection[int], open_chain: OpenChain) -> OpenChain:
+    """Restrict a function that opens chains to the chains that a workflow declares."""
+
+    async def open_declared(chain_id: int) -> "ChainReader":
+        if chain_id not in declared:
+            raise ChainReadError(Reason.CHAIN_NOT_DECLARED)
+        return await open_chain(chain_id)
+
+    return open_declared
+
+
+async def open_no_chain(_chain_id: int) -> "ChainReader":
+    """Raise ChainReadError(CHAIN_NOT_DECLARED)."""
+    raise ChainReadError(Reason.CHAIN_NOT_DECLARED)
+
+
 @dataclass(frozen=True, slots=True)
 class ChainReader:
     """Read-only access to chain state at one block, available to handlers as `ctx.chain`.
@@ -133,6 +153,37 @@ class ChainReader:
     source: ChainSource = field(repr=False)
     failures: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
     """The errors of all failed chain reads, including errors that the handler caught."""
+    open_chain: OpenChain = field(default=open_no_chain, repr=False, compare=False)
+    """Provides the readers that `on` returns."""
+    _chain_id: int | None = field(default=None, repr=False)
+
+    async def on(self, chain_id: int) -> "ChainReader":
+        """Return a reader for one of the workflow's `chains`. All chains share the handler's read limits.
+
+        A deterministic handler reads the last block of that chain whose timestamp is at most `ctx.chain.time`, and
+        waits until a later block exists. A handler that makes an observation reads the head block.
+
+        Args:
+            chain_id: The chain's ID, which may be that of the source chain.
+
+        Returns:
+            The reader. Its `block` and `time` are those of that chain, and stay the same during the handler call.
+
+        Raises:
+            ChainReadError: The chain is not declared, the operator has no working endpoint for it, or it has halted.
+            TypeError: `chain_id` is not an integer.
+
+        Example:
+            ```python
+            base = await ctx.chain.on(8453)
+            supply = await base.call(token, "totalSupply()(uint256)")
+            ```
+        """
+        if type(chain_id) is not int:
+            raise TypeError(f"expected a chain ID such as 8453, not {type(chain_id).__name__}")
+        named = replace(self, _chain_id=chain_id)
+        opened = await named._record_failure(self.open_chain(chain_id))
+        return replace(named, block=opened.block, time=opened.time, source=opened.source)
 
     async def call(self, contract: Address | bytes | str, function: str, *arguments: Any) -> Any:
         """Call a contract function with `eth_call`.
@@ -234,6 +285,8 @@ class ChainReader:
         try:
             return await read
         except ChainReadError as error:
+            if self._chain_id is not None:
+                error.detail = f"Chain {self._chain_id}. {error.detail}".rstrip()
             self.failures.append(error)
             raise
 
@@ -248,6 +301,14 @@ class RemoteChainSource:
     """A `ChainSource` that forwards reads to another process."""
 
     send_request: ChainReadTransport
+    prefix: tuple[Any, ...] = ()
+    """The items that address a request to another chain."""
+
+    async def open_chain(self, chain_id: int) -> ChainReader:
+        """Request the block of another chain from the agent, and return a reader for that block."""
+        other = RemoteChainSource(self.send_request, ("on", chain_id))
+        block, time = await other._request()
+        return ChainReader(block, time, other)
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Forward a contract call to the agent."""
@@ -268,7 +329,7 @@ class RemoteChainSource:
         return int(await self._request("blocks_within", seconds))
 
     async def _request(self, *request: Any) -> Any:
-        match await self.send_request(list(request)):
+        match await self.send_request([*self.prefix, *request]):
             case {"value": value}:
                 return value
             case {"refused": str(detail)}:
@@ -283,14 +344,26 @@ async def serve_chain_read(
     source: ChainSource,
     request: Sequence[Any],
     detail_of: Callable[[ChainReadError], str] = lambda error: error.detail,
+    open_chain: OpenChain = open_no_chain,
 ) -> dict[str, Any]:
     """Serve one chain read request from a handler process, encoding the value or the error as the response."""
     try:
+        match request:
+            case ["on", int(chain_id)]:
+                reader = await open_chain(chain_id)
+                return {"value": [reader.block, reader.time]}
+            case ["on", int(chain_id), *read]:
+                source, request = (await open_chain(chain_id)).source, read
         return {"value": await _perform_read(source, request)}
     except ContractError as error:
         return {"refused": str(error)}
     except ChainReadError as error:
         return {"reason": error.reason.code, "detail": detail_of(error)}
+
+
+def is_block_choice(request: object) -> bool:
+    """Return True if the request asks which block of another chain to read."""
+    return isinstance(request, list) and request[:-1] == ["on"]
 
 
 def _are_topics(topics: list[Any]) -> bool:

@@ -1,4 +1,4 @@
-"""Validates the hosts and secrets that a workflow declares. Operators review them before they accept a release."""
+"""Validates the hosts, secrets and chains that a workflow declares. Operators review them in each release."""
 
 import re
 from collections.abc import Iterable
@@ -8,6 +8,9 @@ from hourglass.errors import DefinitionError
 
 MAX_HOST_LENGTH = 253
 MAX_PORT = 65_535
+MAX_CHAINS = 32
+MAX_CHAIN_ID = 2**53 - 1
+"""The largest integer that every JSON parser reads exactly."""
 
 _LABEL = r"[a-z0-9_][a-z0-9_-]{0,62}"
 _HOST = re.compile(rf"(?P<name>(?:{_LABEL}\.)*{_LABEL})(?::(?P<port>[1-9][0-9]{{0,4}}))?")
@@ -57,6 +60,26 @@ def parse_secret_names(secrets: object, where: str) -> tuple[str, ...]:
                 "letters, digits and underscores. Operators supply the value."
             )
     return tuple(sorted(set(given)))
+
+
+def is_chain_id(value: object) -> bool:
+    """Return True for a positive integer up to MAX_CHAIN_ID."""
+    return type(value) is int and 0 < value <= MAX_CHAIN_ID
+
+
+def parse_chains(chains: object, where: str) -> tuple[int, ...]:
+    """Return the chain IDs sorted and without duplicates. Raises DefinitionError."""
+    if (
+        isinstance(chains, list | tuple | set | frozenset)
+        and len(chains) <= MAX_CHAINS
+        and all(map(is_chain_id, chains))
+    ):
+        return tuple(sorted(set(chains)))
+    # Do not quote the value: it may be an endpoint's URL.
+    raise DefinitionError(
+        f"{where}: `chains` must be a list of at most {MAX_CHAINS} chain IDs, such as [1, 8453]. Operators supply the "
+        "endpoints."
+    )
 
 
 def _strings(values: object, option: str, where: str) -> list[str]:

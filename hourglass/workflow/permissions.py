@@ -15,10 +15,11 @@ A placeholder uses only characters that URL and header encodings leave unchanged
 
 @dataclass(frozen=True, slots=True)
 class Permissions:
-    """The hosts that handlers may reach, and the names of the secrets that they may use."""
+    """The hosts that handlers may reach, the names of the secrets that they may use, and the chains they may read."""
 
     hosts: tuple[str, ...] = ()
     secrets: tuple[str, ...] = ()
+    chains: tuple[int, ...] = ()
 
     @classmethod
     def parse(cls, hosts: object, secrets: object) -> "Permissions":

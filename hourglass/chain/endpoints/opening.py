@@ -52,6 +52,7 @@ async def open_endpoints(
     lazy: bool = False,
     votes_on_head: bool = False,
     budget: ResponseBudget | None = None,
+    always_pooled: bool = False,
 ) -> RpcConnection:
     """Open the connection to a source or destination chain: one endpoint, or several with failover and a quorum.
 
@@ -62,6 +63,7 @@ async def open_endpoints(
         lazy: Defer all requests, because the chain may be down. Each endpoint in a pool is checked on first use.
         votes_on_head: Also require the endpoint quorum for the head block. Used by agents.
         budget: Limits the responses of a connection that serves untrusted requests.
+        always_pooled: Put even a single endpoint in a pool, which verifies the chain ID before it uses the endpoint.
 
     Raises:
         ChainError: Too few endpoints respond, or an endpoint serves another chain.
@@ -72,7 +74,7 @@ async def open_endpoints(
         for endpoint in config.endpoints
     ]
     rpc = opened[0]
-    if len(opened) > 1:
+    if len(opened) > 1 or always_pooled:
         from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
 
         rpc = pool = EndpointPool(

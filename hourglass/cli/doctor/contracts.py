@@ -10,7 +10,7 @@ from hourglass.chain.builds import identify_deployment
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import WatchedChainConfig
+from hourglass.chain.destination_config import WatchedChainConfig, destinations_of
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GasDeposits
 from hourglass.chain.fees.streams import StreamMeter
@@ -47,7 +47,9 @@ Location = tuple[int, Address]
 async def check_contract_versions(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check the contracts in a node's settings, and the consumers of the network's workflows."""
     settings = resources.network_settings
-    async for result in check_contracts(resources.chain.get(), settings.chain, settings.chains):
+    async for result in check_contracts(
+        resources.chain.get(), settings.chain, destinations_of(settings.chains)
+    ):
         yield result
 
 

@@ -7,7 +7,12 @@ from dataclasses import replace
 from aggregator.config import AggregatorConfig
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
+from hourglass.chain.destination_config import (
+    AgentChainConfig,
+    OtherChainConfig,
+    WatchedChainConfig,
+    destinations_of,
+)
 from hourglass.chain.transactions.account import open_account
 from hourglass.cli.doctor.account import cost_of_result, evaluate_balance
 from hourglass.cli.doctor.chain import check_endpoints
@@ -43,8 +48,11 @@ async def check_destination_chains(resources: NodeResources) -> AsyncIterator[Ch
 
 
 async def _check_chain(
-    resources: NodeResources, source_chain: EvmChain, config: WatchedChainConfig
+    resources: NodeResources, source_chain: EvmChain, entry: AgentChainConfig | WatchedChainConfig
 ) -> list[CheckResult]:
+    if entry.deliveries is None:
+        return await check_endpoints(resources, entry)
+    (config,) = destinations_of([entry])
     node, settings = resources.network_settings, config.to_chain_config()
     results = await check_endpoints(resources, settings)
     if any(result.verdict is CheckStatus.STOPS for result in results):

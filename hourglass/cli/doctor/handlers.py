@@ -32,10 +32,12 @@ async def check_workflows(resources: NodeResources) -> AsyncIterator[CheckResult
     settings = resources.settings
     if not isinstance(settings, AgentConfig) or not settings.workflows:
         return
-    loaded, files, secret_problems = await _load_workflows(settings)
+    loaded, files, secret_problems, chains = await _load_workflows(settings)
     yield passes(f"{', '.join(settings.workflows)}: loaded.")
     for name, problem in secret_problems.items():
         yield fails(f"The secret {name} is missing. {problem}", Reason.SECRET_MISSING, about=name)
+    for chain_id in sorted(chains - settings.chain_ids):
+        yield fails(f"Chain {chain_id} has no endpoint.", Reason.ENDPOINT_MISSING, about=f"chain {chain_id}")
     changed = await asyncio.to_thread(_changed_files, settings, resources.keys, files)
     if changed:
         message = f"The running agent has older code than {', '.join(changed)}."
@@ -64,8 +66,10 @@ async def check_workflows(resources: NodeResources) -> AsyncIterator[CheckResult
         yield passes("Each workflow is registered in this version.", about="registered")
 
 
-async def _load_workflows(settings: AgentConfig) -> tuple[frozenset[bytes], tuple[str, ...], dict[str, str]]:
-    """Load the workflows, and return their definition hashes, source files and missing secrets. Raises ConfigError."""
+async def _load_workflows(
+    settings: AgentConfig,
+) -> tuple[frozenset[bytes], tuple[str, ...], dict[str, str], set[int]]:
+    """Load the workflows. Return their definition hashes, files, missing secrets and chains. Raises ConfigError."""
     try:
         async with open_workflows(
             settings.workflows,
@@ -81,7 +85,9 @@ async def _load_workflows(settings: AgentConfig) -> tuple[frozenset[bytes], tupl
             }
             if any(egress.permissions.hosts for egress in egresses):
                 await probe_host()
-            return definitions, tuple(path for performer in performers for path in performer.files), problems
+            files = tuple(path for performer in performers for path in performer.files)
+            chains = {chain for each in performers for own in each.workflow_chains.values() for chain in own}
+            return definitions, files, problems, chains
     except ExceptionGroup as group:
         # Raise only the group's first error, which is the one that cancelled the other tasks.
         raise _first_error(group) from None

@@ -98,3 +98,7 @@ def _check_states(known: Sequence[KnownRelease]) -> Iterator[CheckResult]:
             verdict = CheckStatus.FAILS if state.status is ReleaseStatus.MISSING_SECRET else CheckStatus.WARNS
             for name, cause in release.secret_problems.items():
                 yield CheckResult(verdict, f"Secret {name}: {cause}", Reason.SECRET_MISSING, about=about)
+            verdict = CheckStatus.WARNS if state.status in WAITING else CheckStatus.FAILS
+            for chain_id in release.missing_chains:
+                seen = f"Chain {chain_id} has no endpoint."
+                yield CheckResult(verdict, seen, Reason.ENDPOINT_MISSING, about=about)

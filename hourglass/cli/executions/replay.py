@@ -5,7 +5,7 @@ import secrets
 import sys
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import redirect_stdout
+from contextlib import AsyncExitStack, redirect_stdout
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -13,8 +13,12 @@ import typer
 from rich.text import Text
 
 from agent.handlers import Handlers
+from agent.other_endpoints import connect_other_chains
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ConnectionConfig
+from hourglass.chain.destination_config import AgentChainConfig
+from hourglass.chain.endpoints.urls import is_endpoint
 from hourglass.cli.common.arguments import EXECUTION_PREFIX_PATTERN, resolve_execution_id
 from hourglass.cli.common.completion import complete_execution_or_file, complete_workflows
 from hourglass.cli.common.context import Context
@@ -36,7 +40,7 @@ from hourglass.replay.recording import Recording
 from hourglass.replay.recording_file import MAX_FILE_BYTES, decode_recording
 from hourglass.replay.replaying import replay as replay_attempts
 from hourglass.replay.replaying import replay_definition
-from hourglass.settings.usage_errors import unknown_name_error
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.identifiers import Address
 
 HANDLER_TIMEOUT_S = 60.0
@@ -61,6 +65,13 @@ async def replay(
             autocompletion=complete_workflows,
         ),
     ] = None,
+    chain_url: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="ID=URL",
+            help="The RPC endpoint of a chain that the handlers read and the network file lacks. Repeatable.",
+        ),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Replay a recorded execution offline, and compare the outcome with the recording.
@@ -79,7 +90,17 @@ async def replay(
     if handlers is None:
         await _replay(recording, output)
     else:
-        await _rerun_with_new_code(recording, handlers, context, output)
+        await _rerun_with_new_code(recording, handlers, context, output, _parse_chain_urls(chain_url or ()))
+
+
+def _parse_chain_urls(texts: Sequence[str]) -> list[AgentChainConfig]:
+    chains = []
+    for chain_id, _, url in (text.partition("=") for text in texts):
+        if not (chain_id.isdecimal() and int(chain_id) and is_endpoint(url)):
+            # The value is not quoted, because a URL may contain an API key.
+            raise invalid_config_error("--chain-url: expected ID=URL, such as 8453=https://base.example.org.")
+        chains.append(AgentChainConfig(chain_id=int(chain_id), rpc_url=url))
+    return chains
 
 
 def _load_recording_file(argument: str) -> Recording | None:
@@ -150,7 +171,9 @@ def _print_finding(finding: ReplayFinding) -> None:
     out.print(text, soft_wrap=True)
 
 
-async def _rerun_with_new_code(recording: Recording, spec: str, context: Context, output: Format) -> None:
+async def _rerun_with_new_code(
+    recording: Recording, spec: str, context: Context, output: Format, chains: Sequence[AgentChainConfig]
+) -> None:
     from hourglass.testing.direct_performer import DirectPerformer
 
     os.environ[CHAIN] = str(recording.chain_id)
@@ -158,7 +181,7 @@ async def _rerun_with_new_code(recording: Recording, spec: str, context: Context
     performer = DirectPerformer({recording.workflow.definition_hash: workflow})
     handlers = Handlers(performer, HANDLER_TIMEOUT_S)
     with show_progress("Running the handlers"), redirect_stdout(sys.stderr):
-        past = await _open_historical_chain(recording, context)
+        past = await _open_historical_chain(recording, context, chains)
         tools = ReplayTools(recording.workflow, handlers, default_backend(), secrets.token_bytes, past)
         results = await rerun(recording, workflow, tools)
     if all(result.now == NO_TICKS for result in results):
@@ -185,7 +208,9 @@ async def _rerun_with_new_code(recording: Recording, spec: str, context: Context
     )
 
 
-async def _open_historical_chain(recording: Recording, context: Context) -> HistoricalChain | None:
+async def _open_historical_chain(
+    recording: Recording, context: Context, chains: Sequence[AgentChainConfig] = ()
+) -> HistoricalChain | None:
     """Connect to the chain on which the execution was recorded, so that replayed handlers can read from it.
 
     Returns None if no network file describes that chain. An unreachable chain raises ChainError if the user named the
@@ -203,7 +228,14 @@ async def _open_historical_chain(recording: Recording, context: Context) -> Hist
         if context.explicit_file is not None:
             raise
         return None
-    return HistoricalChain(chain, None if settings.deliveries is None else Address.parse(settings.deliveries))
+    listed = [
+        AgentChainConfig(**{name: value for name, value in other if name in ConnectionConfig.model_fields})
+        for other in network.chains
+    ]
+    others = connect_other_chains([*listed, *chains], await context.enter_resource(AsyncExitStack()))
+    return HistoricalChain(
+        chain, None if settings.deliveries is None else Address.parse(settings.deliveries), others
+    )
 
 
 def _comparison_row(result: RerunResult) -> dict[str, Any]:

@@ -342,6 +342,8 @@ def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...], is_
     if network.second is not None:
         second_chain = network.second.anvil
         out.print(f"  second chain     {second_chain.rpc_url} (id {second_chain.chain_id})")
+    for other in network.read_chains:
+        out.print(f"  declared chain   {other.rpc_url} (id {other.chain_id})")
     out.print(f"  console          {network.api_url}/console/")
     out.print(f"  status API       {network.api_url}/status")
     out.print(f"  network file     {network.network_file}")

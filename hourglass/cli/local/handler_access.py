@@ -66,7 +66,8 @@ def with_access(
         mock_hosts = {**operator.access.mock_hosts, **own}
         access = replace(operator.access, secrets=secrets, bindings=bindings, mock_hosts=mock_hosts)
         operators.append(replace(operator, access=access))
-    return replace(plan, operators=tuple(operators))
+    chains = sorted({chain_id for permissions in declared for chain_id in permissions.chains})
+    return replace(plan, operators=tuple(operators), declared_chains=tuple(chains))
 
 
 def _binding(name: str, declared: Sequence[Permissions], settings: "DevConfig") -> dict[str, Any]:

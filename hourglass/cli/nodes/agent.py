@@ -10,6 +10,7 @@ from agent.handlers import Handlers
 from agent.node import AgentNode
 from agent.node import run as run_agent
 from agent.node_io import Connections
+from agent.other_endpoints import connect_other_chains
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
 from agent.releases.opening import follow_releases
@@ -21,6 +22,7 @@ from hourglass.bls.signatures import default_backend
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
 from hourglass.chain.client import EvmChain
+from hourglass.chain.destination_config import destinations_of
 from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.common.arguments import ConfigFile
@@ -79,8 +81,10 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             ChainId(destination.chain_id): await stack.enter_async_context(
                 open_remote_deliveries(destination.to_chain_config())
             )
-            for destination in config.chains
+            for destination in destinations_of(config.chains)
         }
+
+        others = connect_other_chains(config.chains, stack)
 
         def ready(node: AgentNode) -> None:
             stop.grace_s = config.stop_grace_s
@@ -94,5 +98,5 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         handlers = Handlers(performer, config.handler_timeout_s, files, releases)
         watched = WatchedChains(deliveries, remotes)
         workers = await WorkerCheck.start(config)
-        connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators, workers)
+        connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators, workers, others)
         await run_agent(config, connections, ready, stop.requested)

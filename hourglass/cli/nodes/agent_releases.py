@@ -198,6 +198,10 @@ def _verdict(release: KnownRelease, old: Bundle | None, new: Bundle) -> str:
             else "No earlier accepted release is available, so everything is shown as new.",
             f"NEW PERMISSIONS: {', '.join(added)}" if added else "No new hosts, secrets or dependencies.",
             *(f"Secret {name} is missing. {cause}" for name, cause in release.secret_problems.items()),
+            *(
+                f"Chain {chain_id} has no endpoint. Add it to `chains`."
+                for chain_id in release.missing_chains
+            ),
         )
     )
 

@@ -47,6 +47,8 @@ class KnownRelease:
     This is the latest earlier release that is still accepted. The operator must have approved it, or the agent must
     have run it.
     """
+    missing_chains: tuple[int, ...] = ()
+    """The declared chains for which the operator has no endpoint. Empty until the agent has downloaded the bundle."""
 
 
 def releases_setting(config: AgentConfig) -> ReleasesConfig:
@@ -68,7 +70,7 @@ async def read_releases(config: AgentConfig, chain: EvmChain) -> list[KnownRelea
         folder = CreatorFolder(setting.directory, Address.parse(creator.address))
         announcements = await contract.announcements(folder.creator)
         async with Gateway(creator.egress) as gateway:
-            known += _evaluate(announcements, creator, folder, gateway, now)
+            known += _evaluate(announcements, creator, folder, gateway, now, config.chain_ids)
     return known
 
 
@@ -78,6 +80,7 @@ def _evaluate(
     folder: CreatorFolder,
     gateway: Gateway,
     now: int,
+    chain_ids: frozenset[int],
 ) -> list[KnownRelease]:
     records, known = folder.read_records(), []
     accepted: dict[str, Announcement] = {}
@@ -86,9 +89,12 @@ def _evaluate(
         decision = folder.read_decision(announcement.digest, record.is_rejected)
         hold = policy.hold(record, decision, creator.delay_s, now)
         problems = Egress(record.hosts, record.secrets or (), gateway).secret_problems()
-        state = hold or policy.accepted_state(record, problems, is_installing=False)
+        missing = policy.missing_chains(record, chain_ids)
+        state = hold or policy.accepted_state(record, problems, is_installing=False, missing_chains=missing)
         known.append(
-            KnownRelease(announcement, creator, folder, state, problems, accepted.get(announcement.project))
+            KnownRelease(
+                announcement, creator, folder, state, problems, accepted.get(announcement.project), missing
+            )
         )
         if hold is None and (decision is policy.Decision.APPROVED or record.has_loaded):
             accepted[announcement.project] = announcement
@@ -96,12 +102,13 @@ def _evaluate(
 
 
 def new_permissions(old: Bundle | None, new: Bundle) -> list[str]:
-    """Return the hosts, secrets and dependencies that `new` adds. A dependency with other hashes counts as new."""
+    """Return the hosts, secrets, chains and dependencies that `new` adds. A dependency with other hashes is new."""
     asked = new.manifest
     granted = Manifest(asked.workflows) if old is None else old.manifest
     return [
         *(f"host {host}" for host in asked.hosts if host not in granted.hosts),
         *(f"secret {name}" for name in asked.secrets if name not in granted.secrets),
+        *(f"chain {chain_id}" for chain_id in asked.chains if chain_id not in granted.chains),
         *(f"dependency {locked}" for locked in asked.dependencies if locked not in granted.dependencies),
     ]
 

@@ -58,6 +58,7 @@ def show_bundle(bundle: Bundle, output: Format) -> None:
             "workflows": ", ".join(manifest.names),
             "hosts": ", ".join(manifest.hosts) or "none",
             "secrets": ", ".join(manifest.secrets) or "none",
+            **({"chains": ", ".join(map(str, manifest.chains))} if manifest.chains else {}),
             "dependencies": ", ".join(map(str, manifest.dependencies)) or "none",
         }
         show_record(output, fields)

@@ -115,7 +115,7 @@ RULES = (
     ),
     Rule(
         "HourglassReleaseFails",
-        MetricSeries("hourglass_agent_releases", {"state": "failed|missing_secret"}) > 0,
+        MetricSeries("hourglass_agent_releases", {"state": "failed|missing_secret|missing_endpoint"}) > 0,
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "{{ $value }} accepted releases of {{ $labels.creator }} cannot run on {{ $labels.instance }}.",

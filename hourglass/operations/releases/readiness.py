@@ -42,6 +42,7 @@ DESCRIPTIONS = {
     ReleaseStatus.REJECTED: "rejected the release",
     ReleaseStatus.INSTALLING: "is installing the release",
     ReleaseStatus.MISSING_SECRET: "lacks a secret",
+    ReleaseStatus.MISSING_ENDPOINT: "lacks an RPC endpoint",
     ReleaseStatus.FAILED: "failed to install the release",
     ReleaseStatus.READY: "is ready",
 }

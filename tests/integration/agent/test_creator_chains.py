@@ -323,6 +323,7 @@ async def test_conditions_handlers_and_causes_use_the_creators_connection() -> N
     async with clients(answer) as (_, creator, _):
         handlers, agent = AsyncMock(), Mock()
         handlers.releases.chain.return_value, handlers.watch.return_value = creator, None
+        handlers.releases.other_chains = Mock()
         handlers.compute_condition.return_value = CallReturnsTrue(TARGET, bytes(4))
         identity = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE)
         io = NodeIO(identity, Connections(agent, Mock(), Mock(), handlers), Mock())
@@ -335,6 +336,7 @@ async def test_conditions_handlers_and_causes_use_the_creators_connection() -> N
         )
     assert calls == [str(TARGET), str(samples.MACHINE)]
     assert handlers.run.call_args.args[0].read_point.chain is creator
+    assert handlers.run.call_args.args[0].other_chains is handlers.releases.other_chains.return_value
     assert not agent.mock_calls
 
 

@@ -16,21 +16,26 @@ from importlib.util import MAGIC_NUMBER
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import certifi
 import performer_work
 import pytest
 import samples
+from aiohttp import web
+from aiohttp.test_utils import TestServer
 from effort import PATIENCE
 from packaging.tags import sys_tags
 from release_samples import hash_of, release, source
 from wheel_samples import locked, write_wheel
 
+from agent.call_chains import CallChains
+from agent.chain_reads import ChainReads
 from agent.checks import Rejection
 from agent.host.client import Host
 from agent.host.supervisor import Supervisor
 from agent.metrics import release_families
+from agent.read_point import ReadBlock, ReadPoint
 from agent.releases import following, installer, policy
 from agent.releases.config import ReleasesConfig
 from agent.releases.folder import RESERVED_REJECTIONS, CreatorFolder
@@ -44,6 +49,8 @@ from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.client import EvmChain
+from hourglass.chain.destination_config import AgentChainConfig
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.releases import Announcement
 from hourglass.cli.doctor.releases import _check_directory
 from hourglass.cli.doctor.results import CheckStatus
@@ -62,7 +69,7 @@ from hourglass.releases.wheel_index import IndexFile, usable_wheels
 from hourglass.runtime import work_budget
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.testing.fakes.store import MemoryStore
-from hourglass.workflow.identifiers import Address, ChainTime
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 from messages.releases import ReleaseStatus, decode_release_state
 from messages.subjects import serves_definition
 
@@ -489,7 +496,9 @@ async def test_failed_read_deletes_no_installation(
         await restarted.install(ONE, None, request_index, lambda: 2**20, confinement.Confinement())
 
     try:
-        installation = await before.install(ONE, None, request_index, lambda: 2**20, confinement.Confinement())
+        installation = await before.install(
+            ONE, None, request_index, lambda: 2**20, confinement.Confinement()
+        )
         fail_reads(monkeypatch, name, times=1)
         with pytest.raises(OSError, match=os.strerror(errno.EMFILE)):
             await verify()
@@ -526,7 +535,9 @@ async def test_wheel_cannot_shadow_the_standard_library(world: World) -> None:
 
 
 async def test_dependencies_are_compiled_from_their_source_without_running_it(world: World) -> None:
-    smuggled = MAGIC_NUMBER + b"\1" + bytes(11) + marshal.dumps(compile("VALUE = b'smuggled'", "dep.py", "exec"))
+    smuggled = (
+        MAGIC_NUMBER + b"\1" + bytes(11) + marshal.dumps(compile("VALUE = b'smuggled'", "dep.py", "exec"))
+    )
     cached = f"__pycache__/dep.{sys.implementation.cache_tag}.pyc"
     files = {
         "dep.py": "VALUE = b'reviewed'",
@@ -577,6 +588,44 @@ async def test_changed_environment_rechecks_every_release(world: World) -> None:
         assert world.manager.states()[ALICE][older.digest].status is not ReleaseStatus.READY
         await world.reaches(ReleaseStatus.FAILED, older)
         await world.reaches(ReleaseStatus.READY, ONE)
+
+
+async def test_release_reads_the_chains_of_its_manifest_through_its_host(world: World) -> None:
+    async def respond(request: web.Request) -> web.Response:
+        def reply(call: dict[str, Any]) -> dict[str, Any]:
+            block_hash = "0x" + "ab" * 32
+            head = {"number": "0x64", "timestamp": "0x8", "hash": block_hash, "parentHash": block_hash}
+            results = {"eth_chainId": "0xa", "eth_getBlockByNumber": head, "eth_getBalance": "0x5"}
+            return {"jsonrpc": "2.0", "id": call["id"], "result": results[call["method"]]}
+
+        body = await request.json()
+        return web.json_response([*map(reply, body)] if isinstance(body, list) else reply(body))
+
+    code = source("b'%d' % await (await ctx.chain.on(10)).balance(bytes(20))")
+    hiding = release("", code=code.replace("hosts=[]", "chains=[10]"))
+    reading, lacking = (
+        pack_bundle(replace(hiding.manifest, format=2, chains=chains), hiding.files)
+        for chains in ((10,), (10, 137))
+    )
+    for bundle in (hiding, reading, lacking):
+        world.publish(bundle)
+    app = web.Application()
+    app.router.add_post("/", respond)
+    async with TestServer(app) as server:
+        chains = (AgentChainConfig(chain_id=10, rpc_url=str(server.make_url("/"))),)
+        runtimes = ConfinedRuntimes(world.store, {}, (), SharedSlots(8), other_chains=chains)
+        sources = Sources(world, world.head_time, runtimes, other_chains=chains)
+        async with ReleaseManager.open(world.config(), sources) as world.manager:
+            assert await world.reaches(ReleaseStatus.MISSING_ENDPOINT, lacking) == "chain 137"
+            await world.downloads(lacking)
+            assert world.folder.read_records()[lacking.digest].chains == (10, 137)
+            outcomes = []
+            for bundle in (hiding, reading, lacking):
+                at = ReadBlock(BlockNumber(7), ChainTime(8))
+                reads = ChainReads(ReadPoint(AsyncMock(), at, is_latest=True), loop_time() + TIMEOUT_S)
+                others = CallChains(1, reads, world.manager.other_chains(ALICE), at.time)
+                outcomes.append(await world.call(bundle, chain=await others.open(1), open_chain=others.open))
+    assert outcomes == [Reason.CHAIN_NOT_DECLARED, b"5", Reason.ENDPOINT_MISSING]
 
 
 async def test_waiting_bundles_leave_room_for_an_approved_release(world: World) -> None:

@@ -1,0 +1,90 @@
+"""Mocks the chains that handlers read through `ctx.chain.on`."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+
+from hourglass.chain.loop_time import loop_time
+from hourglass.chain.port import Block, ChainLog
+from hourglass.errors import RevertedError
+from hourglass.reasons import Reason
+from hourglass.testing.contract_answers import ContractSpec, StubChain, StubContract, build_mock_contracts
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.workflow.abi_signatures import topics_match
+from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
+
+ChainSpecs = Mapping[int, Mapping[Address | str, ContractSpec]]
+"""The mock contracts of each chain, by chain ID."""
+
+
+def build_mock_chains(
+    specs: ChainSpecs | None, declared: Collection[int]
+) -> dict[int, dict[Address, StubContract]]:
+    """Build each chain's mock contracts. Raises ValueError for an undeclared chain or an invalid contract."""
+    if undeclared := sorted({*(specs or ())} - {*declared}):
+        raise ValueError(f"`chains` has {undeclared}, but the workflow declares the chains {list(declared)}")
+    return {chain_id: build_mock_contracts(contracts) for chain_id, contracts in (specs or {}).items()}
+
+
+@dataclass(frozen=True, slots=True)
+class StubChains:
+    """The chains of a handler that a test calls directly. They share the source chain's block and read limits."""
+
+    declared: Collection[int]
+    contracts: Mapping[int, Mapping[Address, StubContract]]
+    source: StubChain
+    time: ChainTime
+
+    async def __call__(self, chain_id: int) -> ChainReader:
+        """Return a chain's reader. Raises ChainReadError as an agent does."""
+        if chain_id not in self.contracts:
+            is_declared = chain_id in self.declared
+            raise ChainReadError(Reason.ENDPOINT_MISSING if is_declared else Reason.CHAIN_NOT_DECLARED)
+        return ChainReader(
+            self.source.block, self.time, replace(self.source, contracts=self.contracts[chain_id])
+        )
+
+
+@dataclass(slots=True)
+class MockChain:
+    """A chain with one block per second, which stays ahead of a ledger. The mock events are in block 0."""
+
+    contracts: Mapping[Address, StubContract]
+    ledger: Ledger
+    genesis_time: ChainTime
+    _created: float = field(default_factory=loop_time)
+
+    async def head(self) -> Block:
+        """Return the head block. It also advances with the event loop's clock, as ticks do."""
+        ahead_s = 1 + int(loop_time() - self._created)
+        return self._header(self.ledger.head.timestamp + ahead_s - self.genesis_time)
+
+    async def block(self, number: BlockNumber) -> Block | None:
+        """Return a header, or None beyond the head."""
+        return self._header(number) if number <= (await self.head()).number else None
+
+    async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
+        """Call a mock contract, which has no history."""
+        try:
+            return self.contracts[to].call(data) if to in self.contracts else b""
+        except ContractError as error:
+            raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
+
+    async def balance_at(self, account: Address, block: Block) -> int:
+        """Return an account's mocked balance, or 0."""
+        return self.contracts[account].balance if account in self.contracts else 0
+
+    async def logs_matching(
+        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+    ) -> tuple[ChainLog, ...]:
+        """Return the emitter's matching mock events in a block range."""
+        logs = self.contracts[emitter].logs if emitter in self.contracts and first == 0 else []
+        return tuple(
+            ChainLog(first, emitter, log.topics, log.data, log_index=index)
+            for index, log in enumerate(logs)
+            if topics_match(log.topics, topics)
+        )
+
+    def _header(self, number: int) -> Block:
+        own, parent = ((number + offset).to_bytes(WORD_BYTES, "big") for offset in (1, 0))
+        return Block(BlockNumber(number), own, parent, ChainTime(self.genesis_time + number))
