@@ -21,6 +21,7 @@ from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.code_changes import ReloadWatcher
 from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.payload_use import reads_payload
+from hourglass.cli.local.preview import call_in_child
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from hourglass.testing.deployment import OperatorSetRef
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
     from hourglass.workflow.authoring import Workflow
+    from hourglass.workflow.permissions import Permissions
 
 WEIGHTS = (400, 250, 150, 120, 80)
 """The operators' stake weights. The first three hold 80 %. The last operator, which is faulty in the demo, holds 8 %.
@@ -198,10 +200,15 @@ def dev(
     secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())
     index = index or find_index(folder)
 
+    def read_declarations() -> "tuple[tuple[OperatorSetRef, ...], list[Permissions]]":
+        return operator_sets_of(served), [load_workflow(spec).permissions for spec in served]
+
+    has_contracts = folder is not None and bool(load_project(folder).all_contracts)
+    sets, declared = call_in_child(read_declarations) if has_contracts else read_declarations()
+
     async def plan(feed_url: str) -> "NetworkPlan":
-        resolved_plan = network_plan(feed_url, served, operators, given, stakes)
+        resolved_plan = network_plan(feed_url, served, operators, given, stakes, sets)
         require_known_operator_sets(resolved_plan, ecdsa_sets or (), stakes)
-        declared = [load_workflow(spec).permissions for spec in served]
         resolved_plan = with_access(resolved_plan, declared, settings, secrets, mocks)
         for name in sorted(
             {name for permissions in declared for name in permissions.secrets} - secrets.keys()
@@ -381,6 +388,7 @@ def network_plan(
     operators: int,
     environment: Mapping[str, str],
     stakes: "Mapping[OperatorSetRef, Sequence[int]] | None" = None,
+    sets: "tuple[OperatorSetRef, ...] | None" = None,
 ) -> "NetworkPlan":
     """Build a network plan in which the operators have unequal stakes and each reads its own price feed.
 
@@ -390,7 +398,8 @@ def network_plan(
     from hourglass.testing.local_network import NetworkPlan, OperatorPlan
     from hourglass.testing.price_feed import PRICE_HOSTS
 
-    plans, sets, default_stakes = [], operator_sets_of(workflows), tuple(islice(cycle(WEIGHTS), operators))
+    sets = operator_sets_of(workflows) if sets is None else sets
+    plans, default_stakes = [], tuple(islice(cycle(WEIGHTS), operators))
     for number in range(operators):
         name = f"operator-{number + 1}"
         custom_environment = {key: value.replace("{name}", name) for key, value in environment.items()}
