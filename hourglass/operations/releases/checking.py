@@ -74,8 +74,11 @@ async def check_bundle(
                 "PIP_INDEX_URL chooses the package index."
             )
             return
-    with progress.step("Loading the release as an operator would"):
-        failure = await rehearsal.load_bundle(bundle, packages, chain_id)
+    try:
+        with progress.step("Loading the release as an operator would"):
+            failure = await rehearsal.load_bundle(bundle, packages, chain_id)
+    except OSError as error:  # for example, in a container without a writable folder
+        failure = f"The release was not test-loaded: {error.strerror}."
     for warning in (*filter(None, [failure]), *_check_imports(uses.imports, packages)):
         warn(warning)
 
