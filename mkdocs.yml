@@ -77,6 +77,7 @@ nav:
           - developers/write-a-workflow.md
           - developers/http-and-secrets.md
           - developers/releases.md
+          - developers/from-a-uv-project.md
           - developers/run-a-service.md
           - developers/act-on-results.md
           - developers/trust-policies.md

@@ -13,7 +13,7 @@ from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.manifest import (
     FIRST_FORMAT,
-    PROJECT_ROOTS_FORMAT,
+    SECOND_FORMAT,
     Dependency,
     Manifest,
     WorkflowEntry,
@@ -57,7 +57,7 @@ def build_bundle(
         tuple(sorted({host for workflow in workflows.values() for host in workflow.hosts})),
         tuple(sorted({name for workflow in workflows.values() for name in workflow.secrets})),
         dependencies,
-        format=PROJECT_ROOTS_FORMAT if uses.needs_project_roots or chains else FIRST_FORMAT,
+        format=SECOND_FORMAT if uses.needs_project_roots or chains else FIRST_FORMAT,
         chains=chains,
     )
     return pack_bundle(manifest, files)

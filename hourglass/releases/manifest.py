@@ -18,7 +18,7 @@ from hourglass.releases.paths import check_path
 from hourglass.releases.text import quoted
 from hourglass.workflow.declarations import is_chain_id, is_host, is_secret_name
 
-FIRST_FORMAT, PROJECT_ROOTS_FORMAT = 1, 2
+FIRST_FORMAT, SECOND_FORMAT = 1, 2
 """The second format marks a bundle that earlier agents cannot run, and must therefore reject. It declares `chains`, or
 its code imports from the project folder or `src`, although the workflow's file is not directly below it.
 """
@@ -101,7 +101,7 @@ class Manifest:
     """The IDs of the chains that handlers may read through `ctx.chain.on`."""
 
     def __post_init__(self) -> None:
-        if type(self.format) is not int or not FIRST_FORMAT <= self.format <= PROJECT_ROOTS_FORMAT:
+        if type(self.format) is not int or not FIRST_FORMAT <= self.format <= SECOND_FORMAT:
             raise _invalid(f"{quoted(self.format)} is not a valid format.")
         for host in self.hosts:
             _check("host", host, is_host)
@@ -149,11 +149,11 @@ class Manifest:
             )
         try:
             fields = json.loads(data.decode("ascii"))
-            if type(fields["format"]) is int and fields["format"] > PROJECT_ROOTS_FORMAT:
+            if type(fields["format"]) is int and fields["format"] > SECOND_FORMAT:
                 raise ReleaseError(
                     Reason.BUNDLE_FORMAT_UNSUPPORTED,
                     f"The bundle has format {quoted(fields['format'])}, and this program reads formats up to "
-                    f"{PROJECT_ROOTS_FORMAT}.",
+                    f"{SECOND_FORMAT}.",
                 )
             manifest = cls(
                 tuple(WorkflowEntry(**entry) for entry in fields["workflows"]),

@@ -58,7 +58,10 @@ async def check_bundle(
         *_check_ignored(folder, bundle),
         *_check_lock(folder, lock, python),
         *_check_paths(folder, bundle, uses.paths),
-        *(f"{use.place}: Python {python}, which operators run, cannot parse this: {use.name}." for use in uses.syntax_errors),
+        *(
+            f"{use.place}: Python {python}, which operators run, cannot parse this: {use.name}."
+            for use in uses.syntax_errors
+        ),
     ):
         warn(warning)
     if not loads:
@@ -98,7 +101,9 @@ async def _install(folder: Path, lock: Lock, python: str, progress: Progress) ->
                     f"Lock with `--universal --python-version {python}`, or set `release.python` in hourglass.yaml."
                 )
     if not is_cached:
-        await progress.during("Installing the locked packages", rehearsal.install_in_cache(lock.dependencies, index))
+        await progress.during(
+            "Installing the locked packages", rehearsal.install_in_cache(lock.dependencies, index)
+        )
     return packages
 
 
@@ -113,11 +118,14 @@ def _runs_like_operators(python: str) -> bool:
     return ("{}.{}".format(*sys.version_info), sysconfig.get_platform()) == (python, "linux-x86_64")
 
 
-async def _without_wheel(dependencies: Sequence[Dependency], index: str, platform: OperatorPlatform) -> list[str]:
+async def _without_wheel(
+    dependencies: Sequence[Dependency], index: str, platform: OperatorPlatform
+) -> list[str]:
     return [
         f"{dependency.name}=={dependency.version}"
         for dependency in dependencies
-        if platform.needs(dependency.marker) and not platform.supports_any(await list_wheels(dependency, index))
+        if platform.needs(dependency.marker)
+        and not platform.supports_any(await list_wheels(dependency, index))
     ]
 
 
@@ -146,7 +154,11 @@ def _check_paths(folder: Path, bundle: Bundle, uses: Sequence[Use]) -> Iterator[
     for use in uses:
         candidates = candidate_paths(use)
         path = next((path for path in candidates if os.path.exists(folder / path)), None)
-        if path is not None and path not in reported and bundled.isdisjoint(str(Path(name)) for name in candidates):
+        if (
+            path is not None
+            and path not in reported
+            and bundled.isdisjoint(str(Path(name)) for name in candidates)
+        ):
             reported.add(path)
             yield (
                 f"{use.place} names {quoted(path)}, which the bundle omits. If handlers read it, add it to "

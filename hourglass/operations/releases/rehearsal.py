@@ -90,7 +90,9 @@ async def load_bundle(bundle: Bundle, packages: Path | None, chain_id: int | Non
     return f"The release does not load with an operator's default settings: {failure}"
 
 
-async def _load_confined(bundle: Bundle, code: Path, packages: Path, environment: dict[str, str]) -> str | None:
+async def _load_confined(
+    bundle: Bundle, code: Path, packages: Path, environment: dict[str, str]
+) -> str | None:
     """Return the failure, which is empty if the bundle loads. Return None if the sandbox cannot be used."""
     if sys.platform != "linux":
         return None
