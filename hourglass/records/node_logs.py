@@ -136,7 +136,7 @@ def parse_line(text: str, node: str) -> LogLine | None:
         at,
         str(record.get("event", "")),
         str(record.get("reason") or ""),
-        str(record.get("detail") or ""),
+        str(record.get("detail") or record.get("line") or ""),
         str(record.get("error") or ""),
         execution_id,
         PhaseIndex(phase) if isinstance(phase, int) else None,

@@ -331,7 +331,8 @@ async def test_a_test_that_waits_in_vain_is_told_where_the_execution_stands_and_
             await network.result(execution, tell, timeout_s=0.5)
         said = str(waited.value)
         assert "'ask' ACTIVE, 'tell' PENDING" in said
-        assert said.count("Operators refused 'ask': handler_failed. RuntimeError: no feed (test_memory") == 1
+        assert said.count("Operators refused 'ask': handler_failed. RuntimeError: no feed (") == 1
+        assert "test_memory_network.py, line" in said
         assert "network.ledger.advance(seconds)" in said
         network.ledger.advance(61)
         with pytest.raises(ValueError, match=r"'tell' has no result\. Phases: 'ask' TIMED_OUT, 'tell'"):
