@@ -440,14 +440,16 @@ def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
     )
 
 
-def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Rejection | None:
+def check_proposer(
+    proposal: Proposal | SeriesProposal, view: PhaseView, *, until: bool = False
+) -> Rejection | None:
     """Check that the proposal is signed by the round's leader, the only aggregator that may propose in that round."""
     if not view.aggregators:
         return Rejection(Reason.WRONG_PROPOSER, "The contract lists no aggregator.")
     slot = proposal.slot
     expected = round_leader(view.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
     return reject_unless(
-        recover_signer(proposal_signing_digest(proposal), proposal.signature)
+        recover_signer(proposal_signing_digest(proposal, until=until), proposal.signature)
         == expected
         == proposal.aggregator,
         Reason.WRONG_PROPOSER,

@@ -21,9 +21,10 @@ from agent.checks import (
     reject_unless,
 )
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.certificate.ticks import CertifiedTick, TickScope, has_quorum
+from hourglass.certificate.ticks import CertifiedTick, TickScope, encode_final_result, has_quorum
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import MAX_ROUND_TIMEOUT_S, round_leader
+from hourglass.workflow.definition import MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import Round, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import CertifiedValue, final_tick
@@ -60,16 +61,17 @@ def check_series_proposal(
         or check_membership(snapshot.table, identity)
         or _check_series_slot(slot.tick, snapshot)
         or check_round(slot, snapshot)
-        or check_proposer(proposal, view)
+        or check_proposer(proposal, view, until=snapshot.schedule.until)
         or _check_tick_order(proposal, snapshot)
         or _check_proposed_ticks(proposal, snapshot)
         or _check_series_end(proposal, snapshot)
+        or _check_alarm_size(proposal, snapshot)
     )
 
 
 def encode_proposed_series(proposal: SeriesProposal, snapshot: ChainSnapshot) -> bytes:
     """Encode the result of a verified series proposal. All honest operators compute the same bytes."""
-    return snapshot.schedule.encode_result(_certified_values(proposal, snapshot), Tick(proposal.ticks))
+    return encode_final_result(snapshot.schedule, proposal.certified, Tick(proposal.ticks))
 
 
 def _certified_values(proposal: SeriesProposal, snapshot: ChainSnapshot) -> dict[Tick, CertifiedValue]:
@@ -150,6 +152,16 @@ def _check_series_end(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Reje
         ends == proposal.ticks,
         Reason.WRONG_SERIES,
         f"The series ends with tick {ends}, not {proposal.ticks}.",
+    )
+
+
+def _check_alarm_size(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
+    """Reject an alarm whose tick has too many ECDSA signatures for a result. Every other result fits."""
+    size = len(encode_proposed_series(proposal, snapshot)) if snapshot.schedule.until else 0
+    return reject_unless(
+        size <= MAX_RESULT_BYTES,
+        Reason.RESULT_TOO_LARGE,
+        f"The alarm has {size} bytes with its tick's signatures; the limit is {MAX_RESULT_BYTES}. Use a BN254 set.",
     )
 
 

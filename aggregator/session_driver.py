@@ -76,6 +76,7 @@ from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 from hourglass.records.stream_health import StreamHealth
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ChainTime
+from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.tick_clock import TickClock
 from messages.retention import TickRetention
 from messages.subjects import subject_of
@@ -403,7 +404,8 @@ class SessionDriver:
             unsigned = Proposal(
                 *common_fields, effect.observations, terms.me, signature=b"", certified=terms.certified
             )
-        return replace(unsigned, signature=self.edges.account.sign(proposal_signing_digest(unsigned)))
+        digest = proposal_signing_digest(unsigned, until=alarm_plan_of(terms.phase) is not None)
+        return replace(unsigned, signature=self.edges.account.sign(digest))
 
     async def _certify(self, effect: Certify) -> None:
         self.put(await self.spans.certify_with_span(effect.slot, partial(self._make_certificate, effect)))

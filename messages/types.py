@@ -124,12 +124,18 @@ class SeriesProposal:
     """The aggregator's signature over the series proposal's digest."""
 
 
-def proposal_signing_digest(proposal: Proposal | SeriesProposal) -> Digest:
-    """Return the digest that the proposing aggregator signs."""
+def proposal_signing_digest(proposal: Proposal | SeriesProposal, *, until: bool = False) -> Digest:
+    """Return the digest that the proposing aggregator signs. `until` is True for a stream that ends at an alarm.
+
+    An alarm contains its tick's signatures, so the digest then covers them. Otherwise, a relayer could
+    exchange them for other valid ones, and split the operators between two results.
+    """
     context = proposal.slot, proposal.operator_set, proposal.inputs_hash
     if isinstance(proposal, Proposal):
         return proposal_digest(*context, proposal.observations)
-    certified = [(tick.tick, tick.round, tick.value) for tick in proposal.certified]
+    certified = [
+        (tick.tick, tick.round, tick.encode() if until else tick.value) for tick in proposal.certified
+    ]
     return series_proposal_digest(*context, proposal.ticks, certified)
 
 

@@ -16,6 +16,8 @@ from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signers
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.workflow import abi
+from hourglass.workflow.alarms import ALARM_ABI, encode_last_tick
 from hourglass.workflow.identifiers import (
     BasisPoints,
     Digest,
@@ -25,6 +27,8 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     Tick,
 )
+from hourglass.workflow.series import TickSchedule, build_series, encode_series
+from hourglass.workflow.streams import encode_final_stream_result
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +55,10 @@ class CertifiedTick:
         """The number of bytes in the value, the bitmap and the signature."""
         return len(self.value) + len(self.signers) + len(self.signature)
 
+    def encode(self) -> bytes:
+        """Encode all fields, in the layout of an alarm."""
+        return abi.encode(ALARM_ABI, [self.tick, self.round, self.value, self.signers, self.signature])
+
 
 @dataclass(frozen=True, slots=True)
 class TickScope:
@@ -73,6 +81,22 @@ class TickScope:
 
 
 ScopedTick = tuple[CertifiedTick, TickScope]
+
+
+def encode_final_result(schedule: TickSchedule, ticks: Sequence[CertifiedTick], last: Tick) -> bytes:
+    """Encode the result of a phase that ends at tick `last`, from its well-formed ticks in ascending order."""
+    if schedule.until:
+        latest = ticks[-1]
+        return encode_last_tick(latest.tick, latest.round, latest.value, latest.signers, latest.signature)
+    values = {tick.tick: schedule.decode_certified_value(tick.value) for tick in ticks}
+    if schedule.keeps_latest:
+        return encode_final_stream_result(values, last)
+    return encode_series(build_series(values, last))
+
+
+def decode_alarm_tick(result: bytes) -> CertifiedTick:
+    """Return the unverified tick that an alarm contains. Raises ValueError for a result with another layout."""
+    return CertifiedTick(*abi.decode(ALARM_ABI, result))
 
 
 def encode_bitmap(indices: Sequence[int], size: int) -> bytes:

@@ -43,7 +43,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phase_tolerance import describe_spread, find_deviation
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.series import alarm_plan_of, tick_schedule_of
 from messages.types import (
     Attestation,
     Observation,
@@ -128,12 +128,11 @@ def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:
     """Return True if the recording has a validly signed proposal for the slot. The sender need not be the round's
     leader.
     """
+    until = alarm_plan_of(attempt.terms.phase) is not None
     return any(
-        recover_signer(proposal_signing_digest(recorded_message.message), recorded_message.message.signature)
-        == recorded_message.message.aggregator
-        for recorded_message in attempt.messages
-        if isinstance(recorded_message.message, Proposal | SeriesProposal)
-        and recorded_message.message.slot == slot
+        recover_signer(proposal_signing_digest(message, until=until), message.signature) == message.aggregator
+        for message in (recorded.message for recorded in attempt.messages)
+        if isinstance(message, Proposal | SeriesProposal) and message.slot == slot
     )
 
 

@@ -10,13 +10,15 @@ from typing import Generic, TypeVar
 
 from hourglass.workflow import abi
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime
+from hourglass.workflow.streams import StreamValue
 from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
-IDLE_ABI, ALARM_ABI = ("uint32",), ("uint32", "uint64", "bytes")
-"""The ABI types of the two results: the certified count, followed after an alarm by its timestamp and value.
+IDLE_ABI, ALARM_ABI = ("uint32",), ("uint32", "uint32", "bytes", "bytes", "bytes")
+"""The ABI types of the two results: the certified count, or the alarm's tick, round, value, signers and signature.
 
-The state machine compares only results of one word, so a condition can distinguish the two.
+The state machine compares only results of one word, so a condition can distinguish the two. An alarm contains its
+tick's certificate so that an arbiter can tell who forged it: the tick's signers, or else the result's.
 """
 EMPTY_LIST = abi.encode(["uint256[]"], [[]])
 
@@ -57,21 +59,30 @@ def is_alarm(value: bytes) -> bool:
     return any(value) and value != EMPTY_LIST
 
 
+def encode_last_tick(tick: int, round: int, signed_value: bytes, signers: bytes, signature: bytes) -> bytes:
+    """Encode the result of a stream that ends with this certified tick. Raises ValueError for a malformed value."""
+    signed = StreamValue.decode(signed_value)
+    if is_alarm(signed.value):
+        return abi.encode(ALARM_ABI, [tick, round, signed_value, signers, signature])
+    return abi.encode(IDLE_ABI, [signed.count])
+
+
 def encode_found(found: Found[bytes]) -> bytes:
-    """Encode a result whose value is already encoded, using `ALARM_ABI` or `IDLE_ABI`."""
-    if is_alarm(found.value):
-        return abi.encode(ALARM_ABI, [found.count, found.time, found.value])
-    return abi.encode(IDLE_ABI, [found.count])
+    """Encode a result without a tick's certificate, as a test passes it to a handler. The value is already encoded."""
+    return encode_last_tick(
+        found.count, 0, StreamValue(found.time, found.count, found.value).encode(), b"", b""
+    )
 
 
 def decode_found(data: bytes) -> Found[bytes]:
     """Decode a result, leaving its value encoded. An idle result has no bytes. Raises ValueError if it is invalid."""
     if len(data) == WORD_BYTES:
         return Found(b"", count=abi.decode(IDLE_ABI, data)[0])
-    count, time, value = abi.decode(ALARM_ABI, data)
-    if not is_alarm(value):
+    _, _, signed_value, _, _ = abi.decode(ALARM_ABI, data)
+    signed = StreamValue.decode(signed_value)
+    if not is_alarm(signed.value):
         raise ValueError("the result has the layout of an alarm, but its value is empty")
-    return Found(value, ChainTime(time), count)
+    return Found(signed.value, signed.time, signed.count)
 
 
 def empty_encoding(codec: ValueType[T]) -> bytes | None:
@@ -95,5 +106,5 @@ def found_codec(inner: ValueType[T]) -> ValueType[Found[T]]:
         raw = decode_found(data)
         return Found(inner.decode(raw.value or empty_encoding(inner) or b""), raw.time, raw.count)
 
-    layout = f"{IDLE_ABI[0]}, or after an alarm ({','.join(ALARM_ABI)}), the value as {inner.abi}"
+    layout = f"{IDLE_ABI[0]}, or after an alarm ({','.join(ALARM_ABI)}), the tick's value as {inner.abi}"
     return ValueType(Found, layout, to_bytes, from_bytes)

@@ -195,7 +195,7 @@ class Run:
                     return message
 
     async def send_as_rogue(self, proposal: Any) -> None:
-        signed = replace(proposal, signature=self.rogue.sign(proposal_signing_digest(proposal)))
+        signed = replace(proposal, signature=self.rogue.sign(proposal_signing_digest(proposal, until=True)))
         await self.network._bus(0.03).publish(str(subject_of(signed)), encode(signed))
 
     def round_of_rogue(self, slot: Any, first: int) -> Round:

@@ -2,13 +2,25 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from itertools import pairwise
 
 import pytest
-from simulation.keeper_network import ALARM_S, CONSUMER, POOL, Run, keeper, now, simulate, unhealthy
+from simulation.keeper_network import (
+    ALARM_S,
+    CONSUMER,
+    POOL,
+    Run,
+    keeper,
+    now,
+    simulate,
+    unhealthy,
+)
 from simulation.unequal_network import SET, propose_first
 
 from hourglass import Found
+from hourglass.bls.signatures import COEFFICIENT_BYTES, default_backend
+from hourglass.certificate.ticks import TickScope, decode_alarm_tick, has_quorum, verify_tick_signatures
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.devtools.bench.distant_network import BLOCK_S
@@ -17,8 +29,11 @@ from hourglass.reasons import Reason
 from hourglass.records.stream_health import describe_problems, describe_state, freshest_health
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import round_at
-from messages.types import Attestation, Refusal, SeriesProposal, TickCertificate
+from messages.subjects import subject_of
+from messages.types import Attestation, Refusal, SeriesProposal, TickCertificate, proposal_signing_digest
+from messages.wire import encode
 
 STALLED, NOT_CLEARED = "HourglassStreamStalled", "HourglassAlarmNotCleared"
 
@@ -33,6 +48,23 @@ def test_the_effect_takes_one_block_or_two_if_the_action_reads_the_chain(rereads
     assert run.statuses == ["COMPLETED"] * 3
     assert run.result == Found([7, 9], run.network.epoch + ALARM_S, 3)
     assert run.times("Delivered") == [ALARM_S + blocks * BLOCK_S]
+
+
+def test_an_alarm_contains_a_tick_that_an_arbiter_can_verify() -> None:
+    run = simulate(keeper(), ALARM_S + 30)
+    proposal, (execution,) = run.messages(SeriesProposal)[0], run.executions
+    completed, started = execution.phase(0).completed, execution.phase(0).started
+    assert completed is not None
+    assert started is not None
+    signed = [message for message in run.messages(Attestation) if message.slot == proposal.slot]
+    assert len({message.operator for message in signed}) == 5
+    assert {message.result for message in signed} == {completed.result}
+
+    tick, backend = decode_alarm_tick(completed.result), default_backend()
+    table = run_simulated(lambda: run.network._endpoint().operator_table(SET, started.reference_timestamp), 0)
+    scope = TickScope(proposal.slot.observation_slot, proposal.inputs_hash, table, 6_667)
+    assert has_quorum(tick, scope)
+    assert verify_tick_signatures([tick], scope, backend, b"\1" * COEFFICIENT_BYTES)
 
 
 def test_an_idle_execution_completes_and_skips_the_action_in_one_transaction() -> None:
@@ -294,6 +326,25 @@ def test_an_aggregator_cannot_save_an_alarm_for_later(after_s: int, answers: tup
 
     run = simulate(keeper(), ALARM_S + after_s + 20, close_late, lists_rogue=True)
     assert answers_to_rogue(run) == answers
+
+
+def test_a_relayer_cannot_exchange_the_signatures_in_a_proposed_alarm() -> None:
+    async def relay(run: Run) -> None:
+        alarm = await run.first_alarm()
+        await run.network.aggregator.stop()
+        tick = alarm.certified
+        slot = alarm.slot.in_round(run.round_of_rogue(alarm.slot, round_at(now() - 25, 86_400)))
+        other = replace(tick, signers=b"\x1f" if tick.signers != b"\x1f" else b"\x0f")
+        signed = SeriesProposal(slot, SET, alarm.inputs_hash, tick.tick, (other,), run.rogue.address, b"")
+        signature = run.rogue.sign(proposal_signing_digest(signed, until=True))
+        relayed = replace(signed, certified=(tick,), signature=signature)
+        await run.network._bus(0.03).publish(str(subject_of(relayed)), encode(relayed))
+
+    run = simulate(keeper(), ALARM_S + 5, relay, lists_rogue=True)
+    refusers = {
+        each.operator for each in run.messages(Refusal) if each.reason_code == Reason.WRONG_PROPOSER.code
+    }
+    assert len(refusers) == 5
 
 
 def test_an_aggregator_cannot_end_a_stream_as_idle_with_an_old_value() -> None:

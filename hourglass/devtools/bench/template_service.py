@@ -20,6 +20,7 @@ from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import Slot
 from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.ticks import CertifiedTick, encode_bitmap, encode_final_result
 from hourglass.chain.calls import Call, CallContract, Receipt, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
@@ -215,8 +216,7 @@ class Execution:
         while last - settled > period:
             await self._settle(settled + 1, Tick(settled + period), quiet)
             settled += period
-        signed = self.ticks.decode_certified_value(self._tick_value(last, value).encode())
-        result = self.ticks.encode_result({last: signed}, last)
+        result = encode_final_result(self.ticks, [self._certify_tick(last, value)], last)
         await self._submit(Step.STREAM_RESULT, FIRST_PHASE, result)
         for action in actions if alarm_after_s is not None else ():
             await self._act(
@@ -270,6 +270,11 @@ class Execution:
         format = self.ticks.format
         definition = b"" if format is StreamFormat.PLAIN else self.service.registered.definition_hash
         return StreamValue(self.ticks.due_time(tick), tick, value, definition, format)
+
+    def _certify_tick(self, tick: Tick, value: bytes) -> CertifiedTick:
+        signed, size = self._tick_value(tick, value).encode(), len(self.table.operators)
+        signature = self._certify(FIRST_PHASE, self.view, signed, tick).signature_bytes
+        return CertifiedTick(tick, ROUND_0, signed, encode_bitmap(range(size), size), signature)
 
     def _certify(self, phase: PhaseIndex, view: PhaseView, result: bytes, tick: int = 0) -> Certificate:
         chain, backend = self.service.chain, default_backend()

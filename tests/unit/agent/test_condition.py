@@ -133,7 +133,7 @@ async def objection(
     return None if isinstance(judged, ConditionMet) else judged
 
 
-async def test_the_result_of_an_ordinary_stream_is_no_alarm() -> None:
+async def test_the_result_of_an_ordinary_stream_is_not_an_alarm() -> None:
     """Agents of earlier releases sign this result for a stream whose `until` they do not know."""
     assert await verdict(found(FIRST), result=encode_found(Found(word(1), 1_790_000_000))) is None
     assert (

@@ -11,6 +11,7 @@ from agent.checks import ChainSnapshot, Rejection
 from agent.next_tick import next_tick
 from agent.proposal_conflicts import SignedProposal
 from agent.releases.port import ReleaseId
+from agent.series_checks import check_series_proposal
 from agent.signer.port import SigningHistory
 from hourglass.certificate.digests import SignedObservation, observation_digest, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
@@ -27,8 +28,9 @@ from hourglass.workflow.series import (
     encode_continuous_metadata,
     max_series_value_bytes,
 )
+from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, StreamValue
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
-from messages.types import Observation, Proposal
+from messages.types import Observation, Proposal, proposal_signing_digest
 
 OVER_S = 11 * samples.INTERVAL_S + 25
 
@@ -562,3 +564,15 @@ def test_rejected_release_gets_no_series_signature() -> None:
     operator = Operator(snapshot, check_release=Rejection(Reason.RELEASE_REJECTED))
     proposed(operator, whole())
     assert (operator.did("attest"), operator.reason) == ([], Reason.RELEASE_REJECTED)
+
+
+@pytest.mark.parametrize(("signers", "fits"), [(230, True), (250, False)])
+def test_an_alarm_with_too_many_ecdsa_signatures_is_refused(signers: int, fits: bool) -> None:
+    metadata = encode_continuous_metadata(1, 0, "majority", keeps_latest=True, until=True)
+    snapshot = ChainSnapshot(evidence(1).view, samples.TABLE, samples.streaming(metadata=metadata))
+    value = StreamValue(samples.STARTED_AT, 1, b"\1" * MAX_STREAM_VALUE_BYTES).encode()
+    tick = samples.streamed_tick(1, 1, signature=bytes(65 * signers))
+    proposal = samples.series_proposal(whose(0), [replace(tick, value=value)], 1)
+    proposal = replace(proposal, signature=whose(0).sign(proposal_signing_digest(proposal, until=True)))
+    rejection = check_series_proposal(proposal, snapshot, ME)
+    assert (rejection and rejection.reason) is (None if fits else Reason.RESULT_TOO_LARGE)

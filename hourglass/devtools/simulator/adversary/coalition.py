@@ -40,6 +40,7 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     Round,
 )
+from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import subject_of
 from messages.types import (
@@ -180,9 +181,12 @@ class Coalition:
         if self.aggregator is None:
             return proposal
         sender = proposal.aggregator if "aggregator" in mutated else self.aggregator.address
-        return replace(
-            proposal, aggregator=sender, signature=self.aggregator.sign(proposal_signing_digest(proposal))
-        )
+        state = self.ledger.latest_block.state
+        execution = state.executions.get(proposal.slot.execution_id)
+        phases = state.workflows[execution.workflow_id].definition.phases if execution else ()
+        until = any(map(alarm_plan_of, phases[proposal.slot.phase_index :][:1]))
+        signature = self.aggregator.sign(proposal_signing_digest(proposal, until=until))
+        return replace(proposal, aggregator=sender, signature=signature)
 
     def _recompute_inputs(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
         """Make a mutated request consistent again, with a probability of 50%.

@@ -468,7 +468,7 @@ class Oracle:
             count = decode_trailing_int(signed.result)
             is_idle = len(signed.result) == 32 and any(is_certified(tick, count, bytes(32)) for tick in final)
             return None if is_idle else "it ends idle without a certified final tick that shows no alarm"
-        if not any(alarm.value) or not is_certified(ticks.tick_at(alarm.time), alarm.ticks, alarm.value):
+        if not any(alarm.value) or not is_certified(alarm.tick, alarm.ticks, alarm.value):
             return "no quorum has signed its alarm"
         return None
 

@@ -13,12 +13,13 @@ AWAITED_DELIVERIES = {"validate": "update"}
 """Maps the name of a phase to the name of the phase whose delivery it waits for."""
 SERIES_ABI = ("uint32", "uint32", "bool", "uint256", "bytes[]")
 LATEST_VALUE_ABI = ("uint32", "uint32", "uint64", "bytes")
-ALARM_ABI = ("uint32", "uint64", "bytes")
+ALARM_ABI = ("uint32", "uint32", "bytes", "bytes", "bytes")
 
 
 class Alarm(NamedTuple):
     """The result of a stream that ended at an alarm."""
 
+    tick: int
     ticks: int
     time: int
     value: bytes
@@ -97,9 +98,10 @@ def has_until(phase: PhaseDefinition) -> bool:
 def decode_alarm(result: bytes) -> Alarm | None:
     """Return the alarm in a stream's result, or None for any other result."""
     try:
-        return Alarm(*abi.decode(ALARM_ABI, result))
+        tick, _, signed, _, _ = abi.decode(ALARM_ABI, result)
     except ValueError:
         return None
+    return Alarm(tick, stream_value_count(signed), int.from_bytes(signed[1:9], "big"), signed[13:])
 
 
 def allowed_distance(phase: PhaseDefinition, observed: int) -> Fraction | None:
