@@ -248,7 +248,7 @@ class AvsConfig(StrictModel):
     fees: FeesConfig | None = None
     """The fee schedule. Default: no fees."""
     slashing: SlashingConfig | None = None
-    """The slashing terms of every operator set. Default: no offence is slashed, and the owner can slash at will."""
+    """The slashing terms of every operator set. Default: evidence slashes nobody, and the owner can slash at will."""
     bus: AvsBusConfig | None = None
     """The message bus."""
 

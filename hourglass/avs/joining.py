@@ -14,6 +14,7 @@ from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
 from hourglass.avs.exposure import Exposure
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
+from hourglass.avs.offences import describe_liability
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.certificate.key_registration import KeyRegistration
 from hourglass.chain.calls import CallContract
@@ -347,5 +348,8 @@ class Joining:
 
     def describe_slashing(self, number: int) -> str:
         """Return who can slash the stake that is allocated to a set, for what, and how much."""
-        terms = " ".join(exposure.describe() for exposure in self.exposures[number])
+        exposures = self.exposures[number]
+        terms = " ".join(exposure.describe() for exposure in exposures)
+        if any(exposure.powers and exposure.powers.arbiters for exposure in exposures):
+            terms += f" {describe_liability()}"
         return f"{terms} The AVS's admin can replace these terms after EigenLayer's delay."

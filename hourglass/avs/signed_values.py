@@ -6,23 +6,31 @@ Certificates are verified against the operator table's keys, because the on-chai
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, Literal
+from secrets import token_bytes
+from typing import Any
 
-from hourglass.avs.offences import find_excuse
-from hourglass.bls.signatures import default_backend
+from hourglass.avs.offences import Kind, Liable, find_excuse, kind_of_result, kinds_of, rule_of
+from hourglass.bls.signatures import COEFFICIENT_BYTES, default_backend
 from hourglass.certificate import digests
 from hourglass.certificate.certification import AnyTable, signers_of
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.certificate.slots import Slot, report_slot
+from hourglass.certificate.slots import ObservationSlot, Slot, report_slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
+from hourglass.certificate.ticks import (
+    TickScope,
+    decode_alarm_tick,
+    decode_bitmap,
+    has_quorum,
+    verify_tick_signatures,
+)
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
 from hourglass.chain.port import PhaseView
 from hourglass.chain.submitted_certificate import decode_verified_certificate
 from hourglass.common.keccak import keccak
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -30,6 +38,7 @@ from hourglass.workflow.identifiers import (
     Attempt,
     BasisPoints,
     ExecutionId,
+    InputsHash,
     MessageHash,
     OperatorSetId,
     PhaseIndex,
@@ -38,6 +47,7 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     Tick,
 )
+from hourglass.workflow.streams import StreamValue
 
 SUBMISSIONS = (
     "submitPhaseResult(bytes32,uint32,uint32,bytes,bytes)",
@@ -55,15 +65,19 @@ SUBMISSIONS = (
 class Claim:
     """A value that a certificate may sign."""
 
-    kind: Literal["result", "tick", "report"]
+    kind: Kind
     execution_id: ExecutionId
     phase_index: PhaseIndex
     value: bytes
     operator_set: OperatorSetId
     threshold: BasisPoints
     message_hash: MessageHash
-    excuse: str | None
-    """The reason why signing the value is no offence even if it is false."""
+    phase: PhaseDefinition | None = None
+    """The definition of a result's or a tick's phase."""
+    attempt: tuple[ObservationSlot, InputsHash] | None = None
+    """A result's attempt and inputs, which the attempt's ticks also sign."""
+    is_confirmed: bool = False
+    """True for a report that repeats what the source chain has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,16 +90,41 @@ class SignedValue:
 
     @property
     def excuse(self) -> str | None:
-        """The reason why these signers committed no offence even if the value is false.
+        """The reason why these signers cannot be slashed even if the value is false.
 
         Anyone can wrap a few signatures from the bus in a certificate, and a data source may have misled those few.
         """
-        table, threshold = self.table, self.claim.threshold
+        claim, table, threshold = self.claim, self.table, self.claim.threshold
         weights = [table.operator(signer).weights for signer in self.signers]
         signed = [StakeWeight(sum(column)) for column in zip(*weights, strict=True)]
-        if quorum_reached(signed, table.total_weights, threshold):
-            return self.claim.excuse
-        return f"its signers have less than the threshold of {threshold / 100:g}% of the stake"
+        if not quorum_reached(signed, table.total_weights, threshold):
+            return f"its signers have less than the threshold of {threshold / 100:g}% of the stake"
+        if claim.is_confirmed:
+            return "the report repeats the source chain's result"
+        return find_excuse(claim.kind, claim.phase)
+
+    def with_liable_signers(self) -> "SignedValue":
+        """Return the signature that a ruling on this value is about: for an alarm, that of its tick if it is valid.
+
+        The checks are among those that an agent makes before it signs an alarm, so no honest agent fails them.
+        """
+        claim, table = self.claim, self.table
+        if rule_of(claim.kind).liable is not Liable.TICK_SIGNERS:
+            return self
+        assert claim.attempt is not None, "only a result contains a tick"
+        tick, scope = decode_alarm_tick(claim.value), TickScope(*claim.attempt, table, claim.threshold)
+        if not (
+            tick.tick
+            and has_quorum(tick, scope)
+            and verify_tick_signatures([tick], scope, default_backend(), token_bytes(COEFFICIENT_BYTES))
+        ):
+            return replace(self, claim=replace(claim, kind=Kind.UNCERTIFIED_ALARM))
+        indices = decode_bitmap(tick.signers, len(table.operators)) or ()
+        return SignedValue(
+            replace(claim, value=StreamValue.decode(tick.value).value, message_hash=scope.message_hash(tick)),
+            table,
+            tuple(sorted(table.operators[index].address for index in indices)),
+        )
 
     def ruling_id(self, operator: Address) -> bytes:
         """Return the evidence ID of a ruling against a signer. Each signature has one ID, and so one penalty."""
@@ -114,8 +153,11 @@ class CertificateSearch:
             table = await self.chain.operator_table(claim.operator_set, stated.reference_timestamp)
             verified = decode_verified_certificate(certificate, claim.message_hash, table, default_backend())
             if verified and (signers := signers_of(verified, table)):
-                earlier = found[claim.message_hash].signers if claim.message_hash in found else ()
-                found[claim.message_hash] = SignedValue(claim, table, tuple(sorted(signers.union(earlier))))
+                signed = SignedValue(claim, table, tuple(signers)).with_liable_signers()
+                earlier = found.get(signed.claim.message_hash, signed).signers
+                found[signed.claim.message_hash] = replace(
+                    signed, signers=tuple(sorted({*signed.signers, *earlier}))
+                )
         return list(found.values())
 
     async def _claims(self, data: bytes) -> AsyncIterator[tuple[Claim, bytes]]:
@@ -148,21 +190,22 @@ class CertificateSearch:
             return
         workflow = await chain.workflow(view.workflow_id)
         assert workflow is not None, "an execution's workflow is registered"
-        excuse = find_excuse(workflow.definition.phases[index], is_tick=False)
+        phase = workflow.definition.phases[index]
         for attempt in range(1, view.attempt + 1):
             slot = Slot(
                 chain.chain_id, chain.state_machine, execution, index, Attempt(attempt), Tick(0), round
             )
             signed = digests.phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
             yield Claim(
-                "result",
+                kind_of_result(phase, result),
                 execution,
                 index,
                 result,
                 view.operator_set,
                 view.consensus_threshold,
                 signed,
-                excuse and f"the phase {excuse}",
+                phase,
+                (slot.observation_slot, view.inputs_hash),
             )
 
     async def _tick_claims(self, proof: StreamProof) -> AsyncIterator[Claim]:
@@ -183,16 +226,17 @@ class CertificateSearch:
             if phase.is_stream
         }
         for (index, key), phase in streams.items():
-            source, excuse = StreamSource(*origin, index, self.payload, key), find_excuse(phase, is_tick=True)
+            source, (kind, _) = StreamSource(*origin, index, self.payload, key), kinds_of(phase)
+            assert kind is not None, "a stream has ticks"
             yield Claim(
-                "tick",
+                kind,
                 proof.compute_execution_id(source),
                 index,
                 proof.signed.value,
                 key,
                 phase.consensus_threshold,
                 proof.message_hash(source),
-                excuse and f"the phase {excuse}",
+                phase,
             )
 
     async def _report_claims(self, encoded: bytes, certificate: bytes) -> AsyncIterator[Claim]:
@@ -207,7 +251,7 @@ class CertificateSearch:
         destination, *_, certified = report
         execution, *_, index, _, _, result = certified
         key, threshold = await self.accepted_quorum(destination)
-        claim = Claim("report", execution, index, result, key, threshold, MessageHash(b""), None)
+        claim = Claim(Kind.REPORT, execution, index, result, key, threshold, MessageHash(b""))
         timestamp = PhaseCertificate(index, Round(0), b"", certificate).claimed_result.reference_timestamp
         view = await self._find_reported_phase(certified)
         for signed, definition_hash in self._report_hashes(
@@ -215,8 +259,7 @@ class CertificateSearch:
         ):
             # Operators copy a report from the source chain, even if the phase's own signers were Byzantine.
             is_copy = view is not None and definition_hash in (None, view.definition_hash)
-            excuse = "the report repeats the source chain's result" if is_copy else None
-            yield replace(claim, message_hash=signed, excuse=excuse)
+            yield replace(claim, message_hash=signed, is_confirmed=is_copy)
 
     def _report_hashes(
         self, base_id: bytes, encoded: bytes, timestamp: ReferenceTimestamp
@@ -239,7 +282,7 @@ class CertificateSearch:
     async def _find_reported_phase(self, certified: tuple[Any, ...]) -> PhaseView | None:
         """Return the completed phase, or None unless the source chain has every fact that is certified about it.
 
-        Only permanent facts count. An author could change the consumer to make a true report look false.
+        Only permanent facts count. An author could change the consumer or `isOwnStart` to frame the signers.
         """
         execution, number, workflow, creator, name, version, initiator, started_at, *of_phase = certified
         index, phase_started_at, payload, result = of_phase

@@ -55,6 +55,35 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
     )
 
 
+async def read_earlier_tables(
+    chain: "EvmChain", operator_set: OperatorSetId
+) -> dict[ReferenceTimestamp, "AnyTable | None"]:
+    """Return the tables before the latest that the verifier still accepts. One that cannot be rebuilt is None.
+
+    Only tables since the state machine's deployment are found. Raises ChainError.
+    """
+    from hourglass.chain.roles import logs_since_start
+
+    verifier, newest, is_ecdsa = await latest_table_info(chain, operator_set)
+    if not newest:
+        return {}
+    contract = load_contract("EcdsaOperatorTable" if is_ecdsa else "OperatorTable")
+    (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
+    oldest = (await chain.head()).timestamp - staleness_s if staleness_s else 0
+    logs = await logs_since_start(chain, verifier, (contract.event_topic("TableUpdated"),))
+    events = filter(None, (contract.event(list(log.topics), log.data) for log in logs))
+    timestamps = [
+        fields["referenceTimestamp"]
+        for _, fields in events
+        if OperatorSetId(*fields["operatorSet"]) == operator_set
+    ]
+    return {
+        timestamp: await _table_or_none(chain, operator_set, timestamp)
+        for timestamp in timestamps
+        if oldest <= timestamp < newest and not await root_is_disabled(chain, verifier, timestamp)
+    }
+
+
 async def table_limits(chain: "EvmChain", operator_set: OperatorSetId) -> "OperatorSetState":
     """Return a state with only the lifetime and renewal interval of the set's tables. Raises ChainError."""
     from hourglass.certificate.operator_set_checks import OperatorSetState

@@ -6,9 +6,11 @@ from itertools import combinations
 from hourglass.avs.config import EXECUTION_S, SLASHABLE_S
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.exposure import Exposure, read_exposures
-from hourglass.avs.offences import find_excuse
+from hourglass.avs.offences import find_excuse, kinds_acted_on
+from hourglass.chain.codec import load_contract
 from hourglass.chain.safe import SAFE
 from hourglass.cli.doctor.results import CheckResult, fails, passes, warns
+from hourglass.extensions.delivery.contracts.receivers import accepts_results
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex
 from hourglass.workflow.phase_tolerance import tolerance_of
@@ -64,25 +66,23 @@ def find_obstacle(exposure: Exposure, strategies: Sequence[Address], table_age_s
     return None
 
 
-def find_free_forgery(
-    key: OperatorSetId, workflows: Sequence[RegisteredWorkflow], threshold: int = 1
+async def find_free_forgery(
+    deployment: AvsDeployment, key: OperatorSetId, workflows: Sequence[RegisteredWorkflow], threshold: int = 1
 ) -> str | None:
-    """Describe the first phase whose false value is no offence, or needs less than `threshold` basis points."""
+    """Describe the first phase whose false value costs nothing, or needs less than `threshold` basis points."""
     for workflow, index, phase in _list_phases(key, workflows):
+        place = f"in phase {phase.name} of version {workflow.version} of workflow {workflow.definition.name}"
         if phase.consensus_threshold < threshold:
-            excuse = f"has a threshold of {phase.consensus_threshold / 100:g}%"
-        elif found := find_excuse(phase, is_tick=phase.is_stream):
-            excuse = found
-        elif phase.is_stream and _has_dependents(workflow, index):
-            excuse = "passes on a stream's final result, which a quorum can forge without signing a tick"
-        else:
-            continue
-        return f"a phase of version {workflow.version} of workflow {workflow.definition.name} {excuse}"
+            return f"{place}, the threshold is {phase.consensus_threshold / 100:g}%"
+        has_consumer = phase.is_stream and await _has_result_consumer(deployment, workflow, index)
+        for kind in kinds_acted_on(workflow.definition, index, has_consumer):
+            if excuse := find_excuse(kind, phase):
+                return f"{place}, {excuse}"
     return None
 
 
 def describe_tolerances(key: OperatorSetId, workflows: Sequence[RegisteredWorkflow]) -> str:
-    """Return a sentence, after a space, about the errors that are no offence, or "" if every value must be exact."""
+    """Return a sentence, after a space, about the errors that cannot be slashed, or "" if every value must be exact."""
     allowed = dict.fromkeys(
         f"{tolerance.describe()} in workflow {workflow.definition.name}"
         for workflow, _, phase in _list_phases(key, workflows)
@@ -100,6 +100,22 @@ def _list_phases(
                 yield workflow, PhaseIndex(number), phase
 
 
-def _has_dependents(workflow: RegisteredWorkflow, index: PhaseIndex) -> bool:
-    # A stream's own consumer is a feed, which receives ticks but not the final result.
-    return any(index in phase.dependencies for phase in workflow.definition.phases)
+async def _has_result_consumer(
+    deployment: AvsDeployment, workflow: RegisteredWorkflow, index: PhaseIndex
+) -> bool:
+    """Return True if the phase's consumer on any chain accepts results. Anyone can deliver a stream's result to it."""
+    source, place = deployment.source, (workflow.workflow_id, index)
+    asked: list[tuple[Site, str, tuple[object, ...]]] = [(source, "Deliveries", place)]
+    asked += [
+        (deployment.sites[chain.chain_id], "Reports", (*place, chain.chain_id))
+        for chain in deployment.config.chains
+    ]
+    for site, contract, arguments in asked:
+        if address := source.addresses.get(contract.lower()):
+            found = await source.chain.view_or_none(
+                load_contract(contract), address, "consumerOf", *arguments
+            )
+            consumer = found[0] if isinstance(found, tuple) else found
+            if consumer and any(consumer) and await accepts_results(site.chain, consumer):
+                return True
+    return False

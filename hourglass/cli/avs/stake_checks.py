@@ -8,11 +8,12 @@ from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Sit
 from hourglass.avs.exposure import read_exposures
 from hourglass.avs.slasher import WAD
 from hourglass.avs.values import format_shares
+from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.roles import logs_since_start
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables
 from hourglass.cli.avs.slashing_checks import describe_tolerances, find_free_forgery, find_obstacle
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
 from hourglass.reasons import Reason
@@ -24,7 +25,8 @@ DEFAULT_THRESHOLD = 6_667
 """The threshold that is assumed for a set that no workflow or destination chain uses yet."""
 MORE_STAKE_ADVICE = "Admit more operators, or ask operators to allocate more stake."
 ARBITER_ADVICE = (
-    "Apply `slashing` with an `arbiter`, and give each phase a threshold and, if it observes, a tolerance."
+    "Apply `slashing` with an `arbiter`, and give each phase a threshold and, if it observes, a tolerance. Let a later "
+    "phase act on a stream only with `when=found(…)`."
 )
 VERSION_ADVICE = (
     "Make sure that every consumer rejects that version, with a trust policy or a lowest version."
@@ -148,16 +150,22 @@ class StakeChecks:
         exposures = await read_exposures(self.deployment.slashing_scope, self.key)
         latest, age_s = await read_latest_workflows(self.source), await self._staleness_s()
         obstacles = [find_obstacle(exposure, strategies, age_s) for exposure in exposures]
-        obstacle = next(filter(None, obstacles), None) or find_free_forgery(self.key, latest)
+        obstacle = next(filter(None, obstacles), None) or await find_free_forgery(
+            self.deployment, self.key, latest
+        )
         rates = [
             dict(zip(each.terms.strategies, each.terms.wads, strict=True))
             for each in exposures
             if each.terms and not obstacle
         ]
-        penalty = sum(
-            shares * min((wads.get(strategy, 0) for wads in rates), default=0) // WAD
-            for row in await self._limit_to_table(members, rows)
-            for strategy, shares in zip(strategies, row, strict=True)
+        tables, remark = ([None], "") if obstacle else await self._read_valid_tables()
+        penalty = min(
+            sum(
+                shares * min((wads.get(strategy, 0) for wads in rates), default=0) // WAD
+                for row in self._limit_to_table(table, members, rows)
+                for strategy, shares in zip(strategies, row, strict=True)
+            )
+            for table in tables
         )
         threshold = (await self.thresholds())[0]
         result = grade_value(sum(map(sum, rows)), penalty, threshold, self.value_at_risk)
@@ -166,10 +174,10 @@ class StakeChecks:
                 result, seen=f"{result.seen} The cost is zero because {obstacle}.", advice=ARBITER_ADVICE
             )
         else:
-            result = replace(result, seen=result.seen + describe_tolerances(self.key, latest))
+            result = replace(result, seen=result.seen + remark + describe_tolerances(self.key, latest))
             # A version cannot be withdrawn, and only a consumer knows whether it still accepts one.
             earlier = [workflow for workflow in await read_workflows(self.source) if workflow not in latest]
-            if forgery := find_free_forgery(self.key, earlier, threshold):
+            if forgery := await find_free_forgery(self.deployment, self.key, earlier, threshold):
                 result = replace(
                     result, seen=f"{result.seen} An earlier version costs less, because {forgery}."
                 )
@@ -179,11 +187,26 @@ class StakeChecks:
             result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
         yield result
 
-    async def _limit_to_table(
-        self, members: Sequence[Address], rows: Sequence[Sequence[int]]
+    async def _read_valid_tables(self) -> tuple[list[AnyTable | None], str]:
+        """Return the tables under which a quorum can sign, and a sentence about the earlier ones, after a space.
+
+        A running phase keeps its table, and a feed accepts any table that has not expired.
+        """
+        earlier = await read_earlier_tables(self.source, self.key)
+        least = min((use.min_stake for use in await self.uses()), default=0)
+        usable = [table for table in earlier.values() if table and table.total_weights[0] >= max(least, 1)]
+        latest, remark = (await operator_set_state(self.source, self.key)).table, ""
+        if latest and any(table.total_weights[0] < latest.total_weights[0] for table in usable):
+            remark = " An earlier table with less stake counts until it expires."
+        if None in earlier.values():
+            remark += " An earlier table is still valid, but could not be read, and may cost less."
+        return [latest, *usable], remark
+
+    def _limit_to_table(
+        self, table: AnyTable | None, members: Sequence[Address], rows: Sequence[Sequence[int]]
     ) -> Sequence[Sequence[int]]:
-        """Leave out the stake that came after the latest table, because a quorum does not need it."""
-        if (table := (await operator_set_state(self.source, self.key)).table) is None:
+        """Leave out the stake that came after a table, because a quorum does not need it."""
+        if table is None:
             return rows
         weights, limited = {operator.address: operator.weights[0] for operator in table.operators}, []
         for member, row in zip(members, rows, strict=True):

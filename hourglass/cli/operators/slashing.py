@@ -9,6 +9,7 @@ import typer
 
 from hourglass.avs.exposure import Exposure, read_exposures
 from hourglass.avs.networks import stake_settings
+from hourglass.avs.offences import rule_of
 from hourglass.avs.signed_values import CertificateSearch, SignedValue
 from hourglass.avs.slasher import Slash, SlashingScope, Stage
 from hourglass.chain.calls import CallContract
@@ -126,6 +127,10 @@ async def signers(
     payload: Annotated[
         str, typer.Option("--input", help="For a tick: its execution's input, as text, 0x… or @FILE.")
     ] = "",
+    message_hash: Annotated[
+        str | None,
+        typer.Option(metavar="HASH", help="The certificate to select, if the transaction holds several."),
+    ] = None,
     accuse: Annotated[
         bool,
         typer.Option(
@@ -137,13 +142,17 @@ async def signers(
 ) -> None:
     """Verify the certificate of a result, tick or report, and list its signers with the rulings against them.
 
+    For an alarm, the signers are those of the tick that it contains. If that tick is not certified, they are the
+    alarm's own.
+
     The command cannot know whether the value was false. The arbiter decides that, and then adds --accuse and --safe.
     The vetoer runs the command without them to check the ruling.
 
     Exits with 1 if a pending ruling cites this certificate, but names an operator that did not sign it or a value
-    whose signing is no offence.
+    for which nobody can be slashed.
     """
-    signed = await _find_signed_value(context, submission, on_chain, workflow, creator, payload)
+    found = await _find_signed_values(context, submission, on_chain, workflow, creator, payload)
+    signed = _select(found, submission, message_hash)
     claim, table = signed.claim, signed.table
     slashed = await SlashedSet.open(context, claim.operator_set)
     citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
@@ -155,7 +164,8 @@ async def signers(
     rulings = {slash.operator: slash for slash in founded}
     others = [s for s in slashes if s.is_pending(now) and not s.is_proven and s not in founded]
     fields = {
-        "kind": claim.kind,
+        "kind": claim.kind.value,
+        "vouches that": rule_of(claim.kind).vouches,
         "execution": "0x" + claim.execution_id.hex(),
         "phase": claim.phase_index,
         "value": "0x" + claim.value.hex(),
@@ -239,14 +249,14 @@ def _supports(signed: SignedValue, slash: Slash, current: Exposure) -> bool:
     )
 
 
-async def _find_signed_value(
+async def _find_signed_values(
     context: AccountContext,
     submission: str,
     on_chain: int | None,
     workflow: str | None,
     creator: str | None,
     payload: str,
-) -> SignedValue:
+) -> list[SignedValue]:
     source, reports = await context.chain(), context.network.chain.reports
 
     async def accepted_quorum(chain_id: int) -> tuple[OperatorSetId, BasisPoints]:
@@ -261,14 +271,24 @@ async def _find_signed_value(
     search = CertificateSearch(
         source, Address.parse(reports) if reports else None, stream, parse_payload(payload), accepted_quorum
     )
-    found = await search.find(await _read_submission(context, submission, on_chain))
-    if len(found) != 1:
-        detail = f"{submission} holds {len(found)} valid certificates of this network, not one."
-        hint = "" if found else " For a tick, check --workflow and --input."
-        raise RefusedError(
-            Reason.EVIDENCE_VOID, f"{detail}{hint} A file may hold a single call, from a trace."
+    return await search.find(await _read_submission(context, submission, on_chain))
+
+
+def _select(found: list[SignedValue], submission: str, message_hash: str | None) -> SignedValue:
+    """Return the only value, or the one with this hash. An alarm usually shares a transaction with its action."""
+    by_hash = {"0x" + signed.claim.message_hash.hex(): signed for signed in found}
+    if message_hash is None and len(found) == 1:
+        return found[0]
+    if message_hash is not None and message_hash.lower() in by_hash:
+        return by_hash[message_hash.lower()]
+    detail = f"{submission} holds {len(found)} valid certificates of this network."
+    hint = "For a tick, check --workflow and --input. A file may hold a single call, from a trace."
+    if found:
+        hint = "Select one with --message-hash: " + "; ".join(
+            f"{text} ({signed.claim.kind} of phase {signed.claim.phase_index} of 0x{signed.claim.execution_id.hex()})"
+            for text, signed in by_hash.items()
         )
-    return found[0]
+    raise RefusedError(Reason.EVIDENCE_VOID, f"{detail} {hint.removesuffix('.')}.")
 
 
 def _is_hash(text: str) -> bool:
@@ -300,7 +320,7 @@ def _decode_calldata(text: bytes) -> bytes:
 async def _accuse(slashed: SlashedSet, signed: SignedValue, description: str, yes: bool) -> None:
     exposure, timestamp = slashed.exposure, signed.table.reference_timestamp
     if excuse := signed.excuse:
-        raise RefusedError(Reason.EVIDENCE_VOID, f"Signing this value is no offence, because {excuse}.")
+        raise RefusedError(Reason.EVIDENCE_VOID, f"Nobody can be slashed for this value, because {excuse}.")
     if exposure.terms is None:
         raise _no_terms_error(slashed.key, exposure)
     payer = slashed.payer("arbiter", exposure.powers.arbiters if exposure.powers else None)

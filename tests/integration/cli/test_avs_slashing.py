@@ -2,30 +2,38 @@
 
 import asyncio
 import json
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 from avs_launch import Launch, changes, join, start_launch, waits
+from consumer_contracts import deploy_receiver
+from guides import ROOT
 from real_safe import RealSafe
+from system_tools import unavailable
 from typer.testing import CliRunner
 
-from hourglass import Context, Workflow
+from hourglass import Context, Workflow, found
 from hourglass.avs.deployment import MANAGER, TIMELOCK
 from hourglass.avs.exposure import read_exposures
+from hourglass.avs.offences import describe_liability
 from hourglass.avs.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate import digests
 from hourglass.certificate.certificates import certify
+from hourglass.certificate.certification import decode_certificate
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.evidence import Equivocation, build_statement, member_signing_key
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.slots import Slot, report_slot
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
+from hourglass.certificate.ticks import CertifiedTick, encode_bitmap
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import declare_functions, load_contract
@@ -37,9 +45,10 @@ from hourglass.errors import ChainError, ConfigError, RefusedError
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
 from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.abi import encode
+from hourglass.workflow.alarms import ALARM_ABI
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.reducers import stake_weighted_median
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams import Latest, StreamValue, encode_stream_result
 
 ETHER, DAY_S, WINDOW_S = 10**18, 86_400, 300
 OPERATORS = ("operator-1", "operator-2", "operator-3", "operator-4")
@@ -47,6 +56,8 @@ QUORUM = OPERATORS[:3]
 UNTOUCHED = [100 * ETHER] * 4
 """Each operator allocates half of its 100 ether, and an offence costs half of that."""
 RECIPIENT = Address(b"\x11" * 20)
+RELEASE = "dbc3f360313452fc4ca47799a1bc6b71d21f2429"
+"""Version 0.6.0, the last release without slashing."""
 PHASE = {"operator_set": 1, "threshold": "66.67%", "timeout": "1h"}
 
 
@@ -57,6 +68,16 @@ async def observe(ctx: Context) -> int:
 def workflow(kind: str, **options: Any) -> Workflow:
     built = Workflow("price")
     getattr(built, kind)(**PHASE, **options)(observe)
+    return built
+
+
+def monitor() -> Workflow:
+    async def act(ctx: Context) -> int:
+        return 1
+
+    built = Workflow("price")
+    stream = built.continuous(**PHASE, interval="1s", until=True, tolerance="exact")(observe)
+    built.conditional(**PHASE, when=found(stream))(act)
     return built
 
 
@@ -125,12 +146,25 @@ class Drill:
             return certify_ecdsa(table, message_hash, signatures).encode()
         return certify(table, message_hash, signatures, default_backend()).encode()
 
-    async def submit_result(self, slot: Slot, view: Any, table: Any, result: bytes = (1).to_bytes(32)) -> str:
-        """Complete a phase, and return the transaction's hash."""
+    def certify_tick(
+        self, slot: Slot, view: Any, table: Any, tick: int, names: Sequence[str]
+    ) -> CertifiedTick:
+        """Certify a tick whose value is an alarm."""
+        value = StreamValue(view.started_at, 1, encode(["int256"], [1])).encode()
+        signed = digests.message_hash(slot._replace(tick=tick), self.key, view.inputs_hash, value)
+        signature = decode_certificate(table, self.certify(table, signed, names)).signature_bytes
+        indices = [table.index_of(self.launch.account(name).address) for name in names]
+        return CertifiedTick(tick, 0, value, encode_bitmap(indices, len(table.operators)), signature)
+
+    def encode_submission(self, slot: Slot, view: Any, table: Any, result: bytes) -> bytes:
         certificate = self.certify(table, digests.message_hash(slot, self.key, view.inputs_hash, result))
-        data = self.chain.machine.encode_call(
+        return self.chain.machine.encode_call(
             "submitPhaseResult", slot.execution_id, 0, slot.round, result, certificate
         )
+
+    async def submit_result(self, slot: Slot, view: Any, table: Any, result: bytes = (1).to_bytes(32)) -> str:
+        """Complete a phase, and return the transaction's hash."""
+        data = self.encode_submission(slot, view, table, result)
         receipt = await self.sender("aggregator").send(CallContract(self.chain.state_machine, data))
         return "0x" + receipt.tx_hash.hex()
 
@@ -156,9 +190,9 @@ class Drill:
         )
         certificate = self.certify(table, digests.report_message_hash(place.in_round(0), encoded), names)
         call = load_contract("RemoteDeliveries").encode_call("deliver", encoded, certificate)
-        found = await self.evidence("signers", self.write("report", call.hex().encode()))
-        assert found["kind"] == "report"
-        return found["slashable if false"]
+        answer = await self.evidence("signers", self.write("report", call.hex().encode()))
+        assert answer["kind"] == "report"
+        return answer["slashable if false"]
 
     async def submit_double_signature(self, name: str) -> None:
         slot, view, table = await self.start(workflow("immediate"))
@@ -198,11 +232,47 @@ async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
         yield started
 
 
+@dataclass
+class EarlierRelease:
+    """The sources of RELEASE, which run on this environment's packages."""
+
+    folder: Path
+
+    @classmethod
+    def unpack(cls, folder: Path) -> "EarlierRelease":
+        archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, capture_output=True)
+        if archive.returncode:
+            unavailable(f"{RELEASE[:7]} is not in this copy's history")
+        folder.mkdir()
+        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+        return cls(folder)
+
+    async def python(self, *words: str) -> str:
+        line = [sys.executable, *words]
+        ran = await asyncio.to_thread(subprocess.run, line, cwd=self.folder, capture_output=True, text=True)
+        assert ran.returncode == 0, ran.stderr
+        return ran.stdout
+
+    async def write_avs_file(self, launch: Launch) -> None:
+        """Replace the AVS file with the release's own, for the same chain and accounts."""
+        now = launch.settings()
+        draft = {name: now[name] for name in ("owner", "guardian", "operators", "aggregators")}
+        draft |= {"source": now["chain"], "destination": {}, "strategy": str(STRATEGY), "delay": "30s"}
+        code = f"from hourglass.cli.avs.init import Draft; print(Draft(**{draft!r}).text().replace('    {{}}', ''))"
+        launch.file.write_text(await self.python("-c", code))
+
+    async def apply(self, launch: Launch) -> Any:
+        words = "avs", "apply", str(launch.file), "-y", "--key", str(launch.file.with_name("owner.key"))
+        return json.loads(await self.python("-m", "hourglass.cli", *words, "-o", "json"))
+
+
 @asynccontextmanager
-async def start_drill(launch: Launch, operator_set: dict[str, Any], **settings: Any) -> AsyncIterator[Drill]:
+async def start_drill(
+    launch: Launch, operator_set: dict[str, Any], release: EarlierRelease | None = None, **settings: Any
+) -> AsyncIterator[Drill]:
     sets = [launch.settings()["operator_sets"][0] | operator_set]
     launch.edit(**{"chains": [], "fees": None, "bus": None, "operator_sets": sets} | settings)
-    avs = Address.parse((await launch.apply("owner"))["avs"])
+    avs = Address.parse((await (release.apply(launch) if release else launch.apply("owner")))["avs"])
     for name in OPERATORS:
         await join(launch, name, avs, is_ecdsa=operator_set.get("curve") == "ecdsa")
     await launch.rehearsal.transport_tables()
@@ -346,9 +416,9 @@ async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: La
                 "tick", update.encode_call("updateFeed", owner, owner, proof.encode()).hex().encode()
             )
 
-        found = await drill.evidence("signers", file_of(proof), *named, "--accuse", "-y", key="arbiter")
-        assert (found["kind"], [row["operator"] for row in found["signers"]]) == (
-            "tick",
+        answer = await drill.evidence("signers", file_of(proof), *named, "--accuse", "-y", key="arbiter")
+        assert (answer["kind"], [row["operator"] for row in answer["signers"]]) == (
+            "stream tick",
             drill.addresses(QUORUM),
         )
         other_signatures = drill.certify(table, bytes(32))[128:]
@@ -358,6 +428,50 @@ async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: La
         ):
             with pytest.raises(RefusedError, match="holds 0 valid certificates"):
                 await drill.evidence("signers", file_of(forged), *named)
+
+
+@pytest.mark.parametrize("curve", ["bn254", "ecdsa"])
+async def test_a_forged_alarm_costs_the_signers_of_its_tick_or_else_its_own(
+    launch: Launch, curve: str
+) -> None:
+    async with start_drill(launch, {"curve": curve}) as drill:
+        attempt, forgers = await drill.start(monitor()), OPERATORS[1:]
+        tick = drill.certify_tick(*attempt, 1, forgers)
+
+        def alarm(tick: CertifiedTick) -> bytes:
+            return encode(ALARM_ABI, astuple(tick))
+
+        def file_of(*results: bytes) -> str:
+            calls = b"".join(drill.encode_submission(*attempt, result) for result in results)
+            return drill.write("calls", calls.hex().encode())
+
+        async def liable(result: bytes) -> tuple[str, list[str]]:
+            answer = await drill.evidence("signers", file_of(result))
+            return answer["kind"], [
+                row["operator"] for row in answer["signers"] if answer["slashable if false"]
+            ]
+
+        for uncertified in (
+            replace(tick, round=1),
+            replace(tick, signature=b""),
+            drill.certify_tick(*attempt, 1, forgers[:2]),
+            drill.certify_tick(*attempt, 0, forgers),
+        ):
+            assert await liable(alarm(uncertified)) == ("uncertified alarm", drill.addresses(QUORUM))
+        # Agents of earlier releases sign the second result, and no agent acts on it.
+        for idle in (encode(["uint32"], [7]), encode_stream_result(Latest(7, 0))):
+            assert await liable(idle) == ("idle result", [])
+
+        # The first operator only verified the tick, and signed the alarm as an honest agent would.
+        submission = await drill.submit_result(*attempt, alarm(tick))
+        ruled = await drill.evidence("signers", submission, "--accuse", "-y", key="arbiter")
+        batch = file_of(alarm(tick), idle)
+        with pytest.raises(RefusedError, match=ruled["message hash"]):
+            await drill.evidence("signers", batch)
+        assert await drill.evidence("signers", batch, "--message-hash", ruled["message hash"]) == ruled
+        await drill.pass_time(WINDOW_S)
+        assert (ruled["kind"], await drill.execute_slashes()) == ("alarm", ["executed"] * 3)
+        assert await drill.stakes() == [100 * ETHER] + [75 * ETHER] * 3
 
 
 async def test_a_report_is_an_offence_only_if_it_misstates_the_source_chain(launch: Launch) -> None:
@@ -405,8 +519,8 @@ async def test_only_a_quorum_can_be_accused_whichever_version_its_tick_names(lau
             )
             proof = replace(proof, certificate=drill.certify(table, proof.message_hash(source), names))
             file = drill.write("tick", proof.encode().hex().encode())
-            found = await drill.evidence("signers", file, "--workflow", "price", "--creator", str(owner))
-            return found["slashable if false"]
+            answer = await drill.evidence("signers", file, "--workflow", "price", "--creator", str(owner))
+            return answer["slashable if false"]
 
         assert not await is_offence(2, 7, QUORUM[:2])
         # A feed cannot know that version 1 has no stream.
@@ -420,8 +534,8 @@ async def test_an_arbiter_cannot_hide_a_ruling_from_the_vetoer(launch: Launch) -
     async with start_drill(launch, {"curve": "ecdsa", "recipient": str(RECIPIENT)}) as drill:
         launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "100%"})
         await launch.settle()
-        async with launch.open() as found:
-            pending = found.stake.addresses["slasher"]
+        async with launch.open() as deployment:
+            pending = deployment.stake.addresses["slasher"]
         now, victim = (await drill.chain.head()).timestamp, launch.address("operator-1")
         ruling = load_contract(SLASHER).encode_call("slash", drill.key, victim, bytes(32), now, "text")
         # The next slasher's veto window runs before it takes effect, and a description need not be UTF-8.
@@ -451,24 +565,39 @@ async def test_the_cost_of_corruption_counts_only_stake_that_a_false_result_woul
         await join(launch, "operator-5", drill.key.avs, is_ecdsa=True)
         await drill.start(workflow("immediate"))
         costs = [await cost()]
+        # Nor does it count while the earlier table is valid.
+        await drill.pass_time(1)
+        await launch.rehearsal.transport_tables()
+        assert len((await drill.start(monitor()))[2].operators) == 5
+        costs.append(await cost())
         # A pending slasher may take effect before a ruling's veto window ends.
         launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "25%"})
         await launch.settle()
         costs.append(await cost())
-        without_quorum, alarm = Workflow("price"), Workflow("price")
+        # Anyone can deliver a stream's result to a consumer that accepts results. A feed does not.
+        _, view, _ = await drill.start(workflow("continuous", interval="1s", keep="latest", tolerance="1%"))
+        receiver = await deploy_receiver(drill.chain, launch.account("owner"))
+        for consumer in (drill.contracts["slasher"], receiver):
+            naming = "setConsumer", view.workflow_id, 0, consumer, 100_000
+            await launch.send(launch.account("owner"), "Deliveries", drill.contracts["deliveries"], *naming)
+            costs.append(await cost())
+        without_quorum, followed = Workflow("price"), Workflow("price")
         without_quorum.continuous(**PHASE | {"threshold": "none"}, interval="1s", keep="latest")(observe)
-        stream = alarm.continuous(**PHASE, interval="1s", keep="latest", tolerance="1%")(observe)
-        alarm.immediate(**PHASE, after=[stream])(act)
-        for built in (without_quorum, alarm):
+        stream = followed.continuous(**PHASE, interval="1s", keep="latest", tolerance="1%")(observe)
+        followed.immediate(**PHASE, after=[stream])(act)
+        for built in (without_quorum, followed):
             await drill.start(built)
             costs.append(await cost())
-        assert costs == ["66.67", "33.335", "0", "0"]
+        assert costs == ["66.67", "66.67", "33.335", "33.335", "0", "0", "0"]
 
 
 @pytest.mark.slow  # each run of `join` decrypts keystores
 async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(launch: Launch) -> None:
     slashing, folder = launch.settings()["slashing"], launch.file.parent
-    async with start_drill(launch, {"curve": "ecdsa"}, slashing=None) as drill:
+    release = EarlierRelease.unpack(folder / "release")
+    await release.write_avs_file(launch)
+    assert "slashing" not in launch.settings()
+    async with start_drill(launch, {"curve": "ecdsa"}, release) as drill:
         invitation = (folder / "invitation.yaml").read_text()
         joining = "avs", "join", str(folder / "invitation.yaml"), "-y", "--folder", str(folder / "operator")
         first_run = "--rpc-url", launch.source.rpc_url, "--key", str(folder / "operator-5.key")
@@ -479,10 +608,13 @@ async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(launch:
 
         launch.edit(slashing=slashing)
         assert waits(await launch.settle()) == [(31_337, "slasher")]
+        kept = load_avs(launch.file)[1].of_chain(launch.source.chain_id).contracts
+        assert {role: Address.parse(getattr(kept, role)) for role in drill.contracts} == drill.contracts
         assert (folder / "invitation.yaml").read_text() == invitation
         judge, operator = load_network(folder / "network.yaml").judge, launch.address("operator-5")
         answer = await launch.command(*joining)
         assert "50% of it is slashed if anyone proves double-signing" in answer["slashing"]
+        assert describe_liability() in answer["slashing"]
         assert "commitment" in [wait["for"] for wait in answer["waiting"]]
         assert not await launch.view(JUDGE, judge, "committedAt", operator)
         with (folder / "operator" / "agent.yaml").open("a") as settings:
@@ -504,16 +636,16 @@ async def test_a_slasher_counts_as_unchecked_unless_its_history_is_clean(launch:
         manager, timelock = launch.rehearsal.addresses.allocation_manager, drill.contracts["timelock"]
         launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "100%"})
         await launch.apply("deployer")
-        async with launch.open() as found:
-            unconfigured = found.stake.addresses["slasher"]
+        async with launch.open() as deployment:
+            unconfigured = deployment.stake.addresses["slasher"]
         # The same runtime code at another address may have roles that no event shows.
         code = await launch.source.request("eth_getCode", str(drill.contracts["slasher"]), "latest")
         await launch.source.request("anvil_setCode", str(RECIPIENT), code)
 
         async def find_unchecked(slasher: Address, salt: int = 0) -> tuple[Address, ...]:
             await drill.call_as_timelock(MANAGER, manager, "updateSlasher", drill.key, slasher, salt=salt)
-            async with launch.open() as found:
-                return (await read_exposures(found.slashing_scope, drill.key))[-1].unchecked_accounts
+            async with launch.open() as deployment:
+                return (await read_exposures(deployment.slashing_scope, drill.key))[-1].unchecked_accounts
 
         assert await find_unchecked(unconfigured) == (timelock,)
         assert await find_unchecked(RECIPIENT) == (RECIPIENT,)

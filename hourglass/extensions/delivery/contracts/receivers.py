@@ -5,6 +5,7 @@ contract does not check these facts either. Anyone can therefore start an execut
 consumer. Anyone can also deliver an old result after a newer one.
 """
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
@@ -19,6 +20,7 @@ RESULT_CONSUMER_INTERFACE_ID = keccak(
     b"onResult((bytes32,uint64,bytes32,address,string,uint32,address,uint64,uint32,uint64,bytes,bytes))"
 )[:SELECTOR_BYTES]
 """The ERC-165 interface ID of `IResultConsumer`, which equals the selector of its only function."""
+CRE_RECEIVER_INTERFACE_ID = keccak(b"onReport(bytes,bytes)")[:SELECTOR_BYTES]
 UNPROTECTED_CONSUMER_WARNING = (
     "third parties can deliver results to this consumer, because `chain.deliveries` points to an older contract. "
     "Migrate to a new contract: docs/contracts.md#deliveries"
@@ -44,3 +46,9 @@ async def is_cre_receiver(chain: "EvmChain", consumer: Address) -> bool:
         load_contract("PriceFeed"), consumer, "supportsInterface", RESULT_CONSUMER_INTERFACE_ID
     )
     return is_result_consumer is False
+
+
+async def accepts_results(chain: "EvmChain", consumer: Address) -> bool:
+    """Return True if a deliveries contract would call this consumer with a result. A feed accepts only ticks."""
+    supports = partial(chain.view_or_none, load_contract("PriceFeed"), consumer, "supportsInterface")
+    return bool(await supports(RESULT_CONSUMER_INTERFACE_ID) or await supports(CRE_RECEIVER_INTERFACE_ID))
