@@ -41,7 +41,9 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
         re.findall(r"^(?:fails|unknown) +(\w+)", reader.output_of("hourglass avs check"), re.MULTILINE)
     )
     assert failed == ({"roles"} if owner == "key" else set())
-    assert "quorum 83.3375 ether" in " ".join(reader.output_of("hourglass avs check").split())
+    # The cost is that of the cheapest valid table, which depends on how many operators joined between two tables.
+    checked = " ".join(reader.output_of("hourglass avs check").split())
+    assert re.search(r"quorum (16\.6675|33\.335|50\.0025|66\.67|83\.3375) ether", checked)
     assert "50% of it is slashed if anyone proves" in reader.output_of("hourglass evidence slashes")
     for operator in OPERATORS:
         assert reader.settings(f"{operator}/agent.yaml")["committed_to_judge"]

@@ -194,9 +194,11 @@ class StakeChecks:
         """
         earlier = await read_earlier_tables(self.source, self.key)
         least = min((use.min_stake for use in await self.uses()), default=0)
-        usable = [table for table in earlier.values() if table and table.total_weights[0] >= max(least, 1)]
+        usable = [
+            table for table in earlier.values() if table and sum(table.total_weights[:1]) >= max(least, 1)
+        ]
         latest, remark = (await operator_set_state(self.source, self.key)).table, ""
-        if latest and any(table.total_weights[0] < latest.total_weights[0] for table in usable):
+        if latest and any(table.total_weights < latest.total_weights for table in usable):
             remark = " An earlier table with less stake counts until it expires."
         if None in earlier.values():
             remark += " An earlier table is still valid, but could not be read, and may cost less."
