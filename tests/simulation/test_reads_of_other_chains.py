@@ -40,6 +40,21 @@ async def test_operators_agree_on_what_they_read_on_two_chains() -> None:
         assert await network.result(execution, total) == [3, 5, 7, 0]
 
 
+async def test_ticks_read_the_head_of_another_chain() -> None:
+    workflow = Workflow("ticking", chains=[10])
+
+    @workflow.continuous(interval=1, updates=1, reduce=median, **COMMON)
+    async def ticks(ctx: Context) -> int:
+        chain = await ctx.chain.on(10)
+        assert chain.time > ctx.chain.time
+        return int(await chain.call(TOKEN, SUPPLY))
+
+    async with memory_network(workflow, chains={10: CHAINS[10]}) as network:
+        execution = await network.execute()
+        network.ledger.advance(1)
+        assert list((await network.result(execution, ticks)).values.values()) == [3]
+
+
 async def test_a_handler_alone_reads_the_mock_chains() -> None:
     context = context_for(total, chains=CHAINS)
     for _ in range(MAX_READS):  # each call has its own limit

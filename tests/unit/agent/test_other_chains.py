@@ -1,27 +1,38 @@
 """The block that a handler reads on another chain, and what a release needs for that."""
 
+import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 from typing import Any, cast
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
+from release_samples import release, source
 
 from agent.call_chains import CallChains
 from agent.chain_reads import MAX_READS, ChainReads
 from agent.host.chain_budget import open_budgeted_rpc
 from agent.other_chains import MAX_HEAD_AGE_S, OtherChain
 from agent.other_endpoints import connect_other_chains, other_chain
+from agent.performers.python import PythonPerformer
 from agent.read_point import ReadBlock, ReadPoint
 from agent.releases import policy
-from hourglass.chain.destination_config import AgentChainConfig
+from agent.sandbox.confinement import Confinement
+from agent.sandbox.quota import Quota
+from agent.sandbox.shared_slots import SharedSlots
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.destination_config import AgentChainConfig, check_watched_chains, destinations_of
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
+from hourglass.cli.nodes.release_review import new_permissions
 from hourglass.errors import ChainError, ReleaseError
 from hourglass.reasons import Reason
+from hourglass.releases.build import build_bundle
+from hourglass.releases.diff import diff_bundles
 from hourglass.releases.manifest import Manifest, WorkflowEntry
 from hourglass.workflow.chain_reads import ChainReadError, RemoteChainSource, only_declared, serve_chain_read
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
@@ -139,3 +150,30 @@ def test_only_a_manifest_with_chains_has_the_new_format_and_needs_endpoints() ->
     record = policy.downloaded(policy.Record(0, has_loaded=True), manifest)
     state = policy.accepted_state(record, (), False, missing_chains=policy.missing_chains(record, {1}))
     assert state == ReleaseState(ReleaseStatus.MISSING_ENDPOINT, "chain 10")
+
+
+def test_build_records_the_chains_and_a_review_shows_them(tmp_path: Path) -> None:
+    (tmp_path / "workflow.py").write_text(source("b''").replace("hosts=[]", "chains=[8453, 10]"))
+    old, new = release("old"), build_bundle(tmp_path)
+    assert (new.manifest.format, new.manifest.chains) == (2, (10, 8453))
+    assert new_permissions(old, new) == ["chain 10", "chain 8453"]
+    assert diff_bundles(old, new).chains.added == ("10", "8453")
+
+
+async def test_waiting_for_a_halted_chain_holds_no_shared_slot() -> None:
+    pool, chains = SharedSlots(1), call_chains(chain_of([400, 500]))
+    chains.source.until = loop_time() + 0.2
+    performer = PythonPerformer((), {}, Mock(), Confinement(quota=Quota(chain_slots=pool)), bytes(32))
+    async with pool.slot("another creator"), asyncio.timeout(30):
+        response = await performer._serve_chain(chains.source, chains.open, ["on", 10])
+    assert response == {"reason": Reason.ENDPOINT_LAGS.code, "detail": ""}
+
+
+def test_only_a_chain_with_deliveries_is_a_destination() -> None:
+    read = AgentChainConfig(chain_id=10, rpc_url="https://a.example.org", confirmations=3)
+    both = AgentChainConfig(chain_id=137, rpc_url="https://b.example.org", deliveries="0x" + "11" * 20)
+    chain = ChainConfig(chain_id=1, rpc_url="https://c.example.org", state_machine="0x" + "22" * 20)
+    assert [each.chain_id for each in destinations_of([read, both])] == [137]
+    check_watched_chains(chain, [read])
+    with pytest.raises(ValueError, match=r"chain\.deliveries"):
+        check_watched_chains(chain, [read, both])
