@@ -44,7 +44,10 @@ export function parseValue(
       proof.tag === 4 && !keys
         ? parseAllValues(fields.values, value)
         : new Map(chosen.map(({ key, entry }) => [key, { value: entry.value, confidence: entry.confidence }]));
-    return { proof, value: { time: Number(time), count, version, value, values, proof: encodeProof(proof) } };
+    return {
+      proof,
+      value: { time: Number(time), count, version, value, values: withJson(values), proof: encodeProof(proof) },
+    };
   });
 }
 
@@ -57,7 +60,14 @@ export function selectKeys(value: StreamValue, keys: readonly string[]): StreamV
     return entry;
   });
   const values = new Map([...value.values].filter(([key]) => keys.includes(key)));
-  return { ...value, values, proof: encodeProof({ ...proof, entries }) };
+  return { ...value, values: withJson(values), proof: encodeProof({ ...proof, entries }) };
+}
+
+/** Makes `JSON.stringify` write the values as the HTTP API does. It would otherwise write a Map as `{}`. */
+function withJson(values: Map<string, KeyedValue>): ReadonlyMap<string, KeyedValue> {
+  const toJSON = () =>
+    Object.fromEntries([...values].map(([key, one]) => [key, { value: `${one.value}`, confidence: `${one.confidence}` }]));
+  return Object.defineProperty(values, "toJSON", { value: toJSON });
 }
 
 function parseAllValues(listed: Record<string, { value: string; confidence: string }>, root: Hex) {

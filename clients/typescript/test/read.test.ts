@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
@@ -220,6 +221,23 @@ test("calldata carries only the chosen keys", async (context) => {
     data: updateCall(source.avs, selectKeys(value, ["BTC/USD"])).data,
   });
   assert.deepEqual(args, [[encodeProof({ ...decoded, entries: decoded.entries.slice(0, 1) })]]);
+});
+
+test("the JSON of a value has its prices", async (context) => {
+  const url = await aggregator(context, (_, response) => response.end(json(good.proof)));
+  const value = await fetchValue({ aggregators: [url], verifier: verifierWith(), keys: ["ETH/USD", "BTC/USD"] });
+  const written = (of: StreamValue) => JSON.parse(JSON.stringify(of)).values;
+  const btc = value.values.get("BTC/USD");
+  assert.deepEqual(Object.keys(written(value)), ["ETH/USD", "BTC/USD"]);
+  assert.deepEqual(written(selectKeys(value, ["BTC/USD"])), {
+    "BTC/USD": { value: `${btc?.value}`, confidence: `${btc?.confidence}` },
+  });
+  assert.deepEqual(structuredClone(value), value);
+});
+
+test("resolvers that ignore `exports`, as in CommonJS projects, find the same files", () => {
+  const { main, types, exports } = JSON.parse(readFileSync("package.json", "utf8"));
+  assert.deepEqual({ types, default: main }, exports["."]);
 });
 
 test("one absent key does not let a faster aggregator hide the others", async (context) => {
