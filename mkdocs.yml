@@ -76,6 +76,7 @@ nav:
           - developers/start-a-project.md
           - developers/write-a-workflow.md
           - developers/http-and-secrets.md
+          - developers/libraries.md
           - developers/releases.md
           - developers/from-a-uv-project.md
           - developers/run-a-service.md

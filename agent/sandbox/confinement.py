@@ -41,6 +41,9 @@ ENVIRONMENT = {
     "MALLOC_ARENA_MAX": "1",
     "OPENBLAS_NUM_THREADS": "1",
     "OMP_NUM_THREADS": "1",
+    # DuckDB takes its default threads and megabytes from these. Otherwise it fails on the unreadable cgroup files.
+    "SLURM_CPUS_ON_NODE": "1",
+    "SLURM_MEM_PER_NODE": "320",
 }
 """The base environment variables of a sandboxed process. The configured variables are added, and nothing is inherited
 from the agent.

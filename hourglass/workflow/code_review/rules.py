@@ -47,7 +47,7 @@ TEMPORARY_FILES = CodeRule(
 POLARS = CodeRule(
     "sandbox",
     "uses Polars, whose queries fail in a release or any other confined handler",
-    "use pandas or PyArrow",
+    "use pandas or DuckDB",
 )
 FAILS_IN_SANDBOX = (SOCKETS, TEMPORARY_FILES, POLARS)
 FILES = CodeRule(
