@@ -7,6 +7,7 @@ import html
 import json
 import os
 import ssl
+import struct
 import threading
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -462,7 +463,6 @@ async def test_echo_is_scrubbed_even_if_the_request_had_no_secret(world: World, 
         ("gzip", gzip.compress),
         ("deflate", zlib.compress),
         ("deflate", gzip.compress),
-        pytest.param("deflate", partial(zlib.compress, wbits=-15), id="raw deflate"),
     ],
 )
 async def test_compressed_echo_is_scrubbed_and_its_length_hidden(
@@ -488,6 +488,17 @@ async def test_response_that_cannot_be_scrubbed_is_withheld(world: World, reply:
     world.replies = [web.Response(**reply)]
     with pytest.raises(httpx.TransportError):
         await world.client(retries=0).get(world.url(), headers=AUTH)
+
+
+async def test_echo_inside_raw_deflate_is_withheld(world: World) -> None:
+    # The bytes around the echo do not depend on the secret. They make the decoder copy all but its last character.
+    echo = VALUE.encode()
+    first = b"\x00" + struct.pack("<Hh", len(echo), ~len(echo)) + echo
+    last = zlib.compressobj(wbits=-15, zdict=echo)
+    body = first + last.compress(b"part:" + echo[:-1]) + last.flush()
+    assert echo[:8] not in body[len(first) :]
+    world.replies = [web.Response(body=body, headers={"Content-Encoding": "deflate"})]
+    assert await refusal(world.client().get(world.url(), headers=AUTH)) is Reason.SECRET_NOT_ALLOWED
 
 
 async def test_echo_in_headers_and_redirects_is_scrubbed(world: World) -> None:
