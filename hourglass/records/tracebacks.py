@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from hourglass.records.verdict import Verdict
 from hourglass.workflow.identifiers import Address
 
-MAX_TRACEBACKS = 3
+MAX_TRACEBACKS, MAX_SHOWN_FRAMES = 3, 16
 
 
 class Traceback(NamedTuple):
@@ -45,6 +45,10 @@ def group_tracebacks(
         groups.setdefault((found.frames, found.exception), []).append(names.get(str(operator), str(operator)))
     common = sorted(groups.items(), key=lambda group: -len(group[1]))[:MAX_TRACEBACKS]
     return [
-        {"operators": sorted(operators), "frames": frames.splitlines(), "exception": exception}
+        {
+            "operators": sorted(operators),
+            "frames": frames.splitlines()[-MAX_SHOWN_FRAMES:],
+            "exception": exception,
+        }
         for (frames, exception), operators in common
     ]

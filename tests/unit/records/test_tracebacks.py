@@ -20,3 +20,11 @@ def test_equal_tracebacks_are_grouped_and_a_past_failure_is_left_out() -> None:
 
 def test_an_earlier_aggregator_reports_no_tracebacks() -> None:
     assert parse_tracebacks([{"execution": "0x01"}]) == []
+
+
+def test_an_operator_cannot_fill_the_screen_with_frames() -> None:
+    failing = {OPERATORS[0]: Problem("handler_failed", Source.BUS)}
+    verdict = explain(samples.attempt(), responses_from_problems(failing))
+    reported = [Traceback(OPERATORS[0], "handler_failed", "KeyError", "a\n" * 511 + "z")]
+    (shown,) = group_tracebacks(verdict, reported, {})
+    assert shown["frames"] == [*"a" * 15, "z"]
