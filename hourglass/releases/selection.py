@@ -55,6 +55,7 @@ OMITTED_BY_DEFAULT = (
         "/requirements*.in",
         "/requirements*.txt",
     ),
+    *("uv.toml", "pip.conf"),  # an index's URL can contain a password
     *("keys/", "keystores/", "secrets/", "*.pem", *KEY_FILES),
     *("network*.yaml", "network*.yml", "agent.yaml", "aggregator.yaml", "signer.yaml"),
 )

@@ -1,5 +1,6 @@
 """Reading and checking `uv.lock` and `pylock.toml`."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -7,11 +8,12 @@ import pytest
 from hourglass.errors import ReleaseError
 from hourglass.operations.releases.package_index import VARIABLES, find_index
 from hourglass.reasons import Reason
+from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.git_ignore import ignored_by_git
 from hourglass.releases.lock_checks import check_export, check_platforms
 from hourglass.releases.lock_files import PYLOCK, UV_LOCK, parse_lock
 from hourglass.releases.manifest import Dependency
-from hourglass.releases.selection import read_lock
+from hourglass.releases.selection import read_lock, read_project
 
 INDEX, A = "https://index.example/simple", "a" * 64
 OLD, NEW = "python_full_version < '3.12'", "python_full_version >= '3.12'"
@@ -135,3 +137,20 @@ def test_gitignore_counts_before_the_repository_exists(tmp_path: Path) -> None:
     (tmp_path / ".gitignore").write_text("# private\n*.yaml\n!hourglass.yaml\ndumps/\n")
     paths = ["dumps/a.csv", "hourglass.yaml", "local.yaml", "workflow.py"]
     assert ignored_by_git(tmp_path, paths) == ["dumps/a.csv", "local.yaml"]
+
+
+def test_bundled_file_of_a_submodule_hides_no_ignored_file(tmp_path: Path) -> None:
+    (project := tmp_path / "project").mkdir()
+    (tmp_path / ".gitignore").write_text("private.json\n")
+    for arguments in (
+        ("init", "-q"),
+        ("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},project/lib"),
+    ):
+        subprocess.run(["git", *arguments], cwd=tmp_path, check=True)
+    assert ignored_by_git(project, ["lib/abi.json", "private.json"]) == ["private.json"]
+
+
+def test_settings_of_package_managers_are_not_published(tmp_path: Path) -> None:
+    for name in ("uv.toml", "pip.conf", "workflow.py"):
+        (tmp_path / name).write_text('index = "https://ann:password@index.example/simple"')
+    assert list(read_project(tmp_path, ReleaseConfig())) == ["workflow.py"]
