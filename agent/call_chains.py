@@ -1,5 +1,6 @@
 """Serves one handler call's reads of other chains, at the blocks that `agent/other_chains.py` chooses."""
 
+import asyncio
 from dataclasses import dataclass, field, replace
 
 from agent.chain_reads import ChainReads
@@ -16,20 +17,29 @@ class _OtherChainReads(ChainReads):
     """The reads of one handler call on another chain. Of `point.at`, only the time is used."""
 
     other: OtherChain
+    source: ChainReads
+    _choosing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Lets one wait poll at a time, because a handler may start thousands."""
 
     async def open(self) -> ChainReader:
-        """Choose the block, with the retries of any read, and return its reader."""
-
-        async def to_reader(block: Block) -> ChainReader:
-            return ChainReader(block.number, block.timestamp, self)
-
-        return await self._read_with_retries(to_reader)
+        """Choose the block, and return its reader. Raises ChainReadError."""
+        async with self._choosing:
+            if self.source.point.confirmations:
+                # A reorg of the source block would change the time that selects this chain's block.
+                await self.source.pinned_block()
+            try:
+                block = await self.pinned_block()
+            except ChainReadError as error:
+                if error.reason is not Reason.WRONG_CHAIN:
+                    raise
+                # An agent never publishes WRONG_CHAIN, so the author would see an operator that does not respond.
+                raise ChainReadError(Reason.ENDPOINT_MISSING, error.detail) from error.__cause__
+        return ChainReader(block.number, block.timestamp, self)
 
     async def _fetch_pinned_block(self) -> Block:
-        choose = self.other.recent_head if self.point.is_latest else self.other.block_at
-        chosen = self._header or await choose(self.point.at.time)
-        # A concurrent read may have chosen first.
-        self._header = self._header or chosen
+        if self._header is None:
+            choose = self.other.recent_head if self.point.is_latest else self.other.block_at
+            self._header = await choose(self.point.at.time)
         return self._header
 
 
@@ -54,5 +64,7 @@ class CallChains:
                 raise ChainReadError(Reason.ENDPOINT_MISSING)
             at = replace(source.point.at, time=self.time)
             point = ReadPoint(other.state, at, is_latest=source.point.is_latest)
-            self._reads[chain_id] = _OtherChainReads(point, source.until, source.budget, other=other)
+            self._reads[chain_id] = _OtherChainReads(
+                point, source.until, source.budget, other=other, source=source
+            )
         return await self._reads[chain_id].open()

@@ -90,6 +90,14 @@ class ChainReads:
     _header: Block | None = None
     _semaphore: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_CONCURRENT_READS))
 
+    async def pinned_block(self) -> Block:
+        """Wait for the pinned block, with the retries of any read, and return its header. This counts as no read."""
+
+        async def unchanged(block: Block) -> Block:
+            return block
+
+        return await self._read_with_retries(unchanged)
+
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
         # Count the calldata first, so that a handler cannot send the endpoint more than the limit.

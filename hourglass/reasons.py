@@ -660,10 +660,13 @@ class Reason(Enum):
     ENDPOINT_MISSING = (
         "endpoint_missing", Fault.OPERATOR,
         "The operator has no endpoint for a chain that the workflow declares.",
-        "The chain is not in the agent's `chains` setting, or a test or replay does not supply it.",
         (
-            "Add the chain to `chains`, and restart the agent. In a test, pass `chains={…}`. For a replay, pass "
-            "`--chain-url`."
+            "The chain is not in the agent's `chains` setting, its endpoint there serves another chain, or a test or "
+            "replay does not supply it."
+        ),
+        (
+            "Add or correct the chain in `chains`, and restart the agent. In a test, pass `chains={…}`. For a replay, "
+            "pass `--chain-url`."
         ),
     )
     STATE_UNAVAILABLE = (

@@ -13,6 +13,7 @@ from agent.performers.python_messages import Call, Message
 from agent.sandbox.metering import metered
 from agent.sandbox.quota import Quota
 from hourglass.reasons import Reason, reason_by_code
+from hourglass.workflow.chain_reads import is_block_choice
 
 Service = Callable[[Any], Awaitable[Message]]
 """A function that answers one call from a handler to the agent. The argument is untrusted msgpack data. An answer that
@@ -99,7 +100,9 @@ class CallServer:
         await metered(self._perform(call, calls), self.quota)
 
     async def _perform(self, call: Call, calls: RequestCalls) -> None:
-        async with self.slots.setdefault(call.service, asyncio.Semaphore(MAX_CONCURRENT_CALLS)):
+        slot = self.slots.setdefault(call.service, asyncio.Semaphore(MAX_CONCURRENT_CALLS))
+        # The wait for another chain's block can last minutes, and must not stop the reads of working chains.
+        async with nullcontext() if call.service == "chain" and is_block_choice(call.arguments) else slot:
             try:
                 answer = await calls.services[call.service](call.arguments)
             except Exception as error:

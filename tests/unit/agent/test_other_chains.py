@@ -15,10 +15,13 @@ from release_samples import release, source
 
 from agent.call_chains import CallChains
 from agent.chain_reads import MAX_READS, ChainReads
+from agent.duty import UNPUBLISHED_REASONS
 from agent.host.chain_budget import open_budgeted_rpc
 from agent.other_chains import MAX_HEAD_AGE_S, OtherChain
 from agent.other_endpoints import connect_other_chains, other_chain
 from agent.performers.python import PythonPerformer
+from agent.performers.python_calls import MAX_CONCURRENT_CALLS, CallServer
+from agent.performers.python_messages import Call
 from agent.read_point import ReadBlock, ReadPoint
 from agent.releases import policy
 from agent.sandbox.confinement import Confinement
@@ -115,6 +118,41 @@ async def test_worker_reads_only_declared_chains_and_within_one_limit() -> None:
     with pytest.raises(ChainReadError) as raised:
         await source.balance(bytes(20))
     assert raised.value.reason is Reason.TOO_MANY_READS
+
+
+async def test_handlers_that_wait_for_a_halted_chain_do_not_block_other_reads() -> None:
+    halted, healthy = chain_of([400, 500]), chain_of([980, 990, 1_002])
+    halted.block_at = searches = AsyncMock(wraps=halted.block_at)  # type: ignore[method-assign]
+    chains = replace(call_chains(halted), others={10: halted, 137: healthy})
+    answers = asyncio.Queue[dict[str, Any]]()
+    server = CallServer(answers.put_nowait, AsyncMock(), {})
+    requests = [*[["on", 10]] * MAX_CONCURRENT_CALLS, ["on", 137, "balance", bytes(20)]]
+    with server.serving(1, {"chain": partial(serve_chain_read, chains.source, open_chain=chains.open)}):
+        for number, request in enumerate(requests):
+            server.begin(Call(1, number, "chain", request), 1)
+        answer = await asyncio.wait_for(answers.get(), 10)
+    assert answer["call"] == MAX_CONCURRENT_CALLS
+    assert "value" in answer["answer"]
+    assert searches.await_count < MAX_CONCURRENT_CALLS, "one handler's waits share their polls"
+
+
+async def test_source_block_must_be_confirmed_before_it_selects_another_chains_block() -> None:
+    source = AsyncMock()
+    source.block.return_value = Block(BlockNumber(7), b"7", b"6", ChainTime(NOW + 12))
+    reads = ChainReads(ReadPoint(source, ReadBlock(BlockNumber(7), NOW), confirmations=2), loop_time() + 60)
+    with pytest.raises(ChainReadError) as raised:
+        await CallChains(1, reads, {10: chain_of([980, 990, 1_002])}, NOW).open(10)
+    assert raised.value.reason is Reason.BLOCK_REPLACED
+
+
+async def test_refusal_for_an_endpoint_of_another_chain_is_published(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.chain_reads.RETRY_TIMEOUT_S", 0)
+    state = AsyncMock()
+    state.head.side_effect = ChainError(Reason.WRONG_CHAIN, "The endpoint is chain 1, not 10.")
+    with pytest.raises(ChainReadError) as raised:
+        await call_chains(OtherChain(state)).open(10)
+    assert raised.value.reason not in UNPUBLISHED_REASONS
+    assert isinstance(raised.value.__cause__, ChainError), "the cause keeps the detail from a release"
 
 
 @pytest.mark.parametrize("is_hosted", [False, True])
