@@ -546,6 +546,13 @@ components:
               observation:
                 allOf:
                 - $ref: '#/components/schemas/signed_observation'
+              dropped:
+                oneOf:
+                - type: string
+                  maxLength: 256
+                - type: 'null'
+                description: An unsigned explanation of the invalid items that the operator left out of a keyed
+                  stream's tick.
     attestation:
       name: attestation
       title: Attestation
@@ -666,6 +673,13 @@ components:
                 - type: 'null'
                 description: The certified ticks that a proposed series lacks. The field is present only with the
                   code `tick_left_out`.
+              frames:
+                oneOf:
+                - type: string
+                  maxLength: 1024
+                - type: 'null'
+                description: The file, line and function of each frame of the author's code, one on each line, if
+                  that code raised.
   schemas:
     uint32_field:
       type: integer
