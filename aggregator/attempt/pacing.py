@@ -131,6 +131,19 @@ class SlotTimers:
         self.wake_at = min(self.wake_at, self.next_request_at)
         return is_time
 
+    def may_propose_again(self, proposed_at: float, now: float) -> bool:
+        """Return False while this node's proposal for a stream's tick may still be queued behind other ticks.
+
+        A burst of ticks can outlast a round. Each new round makes every operator verify and sign the tick again, which
+        lengthens the queue.
+        """
+        if not self.terms.phase.is_stream:
+            return True
+        until = proposed_at + min(self._tick_queue_s, self.length_s / 2)
+        if now < until:
+            self.wake_at = min(self.wake_at, until)
+        return now >= until
+
     def record_response(self, now: float) -> None:
         """Record how long the first response to the latest request took.
 
@@ -177,6 +190,11 @@ class SlotTimers:
         return max(MIN_GRACE_S, saved_wei / WEI_PER_SECOND)
 
     @property
+    def _tick_queue_s(self) -> float:
+        """The time allowed for the operators to respond to the open ticks of all streams."""
+        return len(self.pace.load.open_ticks) / MAX_TICK_RETRIES_PER_S
+
+    @property
     def _request_interval_s(self) -> float:
         """The interval until the next request.
 
@@ -192,8 +210,7 @@ class SlotTimers:
         busy_s = max(2 * self._response_latency_s, self.pace.load.min_retry_interval_s)
         if self.terms.phase.is_stream:
             # The resend must still come within the tick's window.
-            queue_s = len(self.pace.load.open_ticks) / MAX_TICK_RETRIES_PER_S
-            busy_s = min(max(busy_s, queue_s), self.length_s / 2)
+            busy_s = min(max(busy_s, self._tick_queue_s), self.length_s / 2)
         return max(
             usual_s,
             min(busy_s, max(MAX_BACKOFF_MULTIPLIER * first_s, self.length_s / MIN_REQUESTS_PER_PHASE)),

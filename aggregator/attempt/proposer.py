@@ -28,7 +28,7 @@ sign without a proposal.
 class Proposer:
     """This aggregator's proposals for one slot. `recovery` is given if the slot is a tick of a keyed stream."""
 
-    __slots__ = ("_leader_rounds", "_may_wait_for_keys", "_recovery", "proposal")
+    __slots__ = ("_leader_rounds", "_may_wait_for_keys", "_proposed_at", "_recovery", "proposal")
 
     def __init__(self, terms: AttemptContext, slot: ObservationSlot, recovery: TreeRecovery | None) -> None:
         self.proposal: Proposal | SeriesProposal | None = None
@@ -36,6 +36,8 @@ class Proposer:
         self._leader_rounds = LeaderRounds(
             terms, slot, FIRST_SPECULATIVE_ROUND if terms.is_speculative else None
         )
+        self._proposed_at: float | None = None
+        """The event loop time of this node's latest proposal for a tick."""
         self._recovery = recovery
         self._may_wait_for_keys = recovery is not None
         """True in a tick of a keyed stream, until its wait for the keys' quorums has ended or proved unnecessary."""
@@ -72,6 +74,8 @@ class Proposer:
         # Agents of earlier releases sign the first proposal that arrives, so a backup must not race the leader.
         if self._leader_rounds.is_tick_backup and not responses.timers.is_proposer_late(now):
             return ()
+        if self._proposed_at is not None and not responses.timers.may_propose_again(self._proposed_at, now):
+            return ()
         current = responses.current_round(now, clock)
         is_used = partial(_is_round_used, responses)
         round = self._leader_rounds.claim_leader_round(current, is_used)
@@ -81,6 +85,8 @@ class Proposer:
             return ()
         if series is not None:
             return (SignSeries(responses.slot.in_round(round), series.ticks, series.certified),)
+        if responses.slot.tick:
+            self._proposed_at = now
         previous_proposal = self.proposal
         if (
             responses.slot.tick

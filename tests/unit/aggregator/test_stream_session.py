@@ -33,6 +33,7 @@ from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.streams import FINAL_MARGIN_S, RETAINED_TICKS, StreamFormat, StreamValue
 from messages.types import PhaseRequest
 
@@ -317,3 +318,22 @@ def test_a_burst_of_ticks_delays_resends_but_only_within_the_window(
     timers = SlotTimers(session().terms, TimingConfig(load=load), 12, for_results=False, next_request_at=0.0)
     assert timers.should_request(0.0)
     assert timers.next_request_at == expected_s
+
+
+@pytest.mark.parametrize(
+    ("open_ticks", "expected_s"), [(50, [0, 3, 6, 9]), (500, [0, 5, 10]), (5_000, [0, 6])]
+)
+def test_a_burst_of_ticks_delays_further_proposals_but_only_within_the_window(
+    open_ticks: int, expected_s: list[int]
+) -> None:
+    metadata = encode_continuous_metadata(12, 0, "stake_weighted_median", keeps_latest=True)
+    load = OperatorLoad(open_ticks=set(range(open_ticks)))
+    made = PhaseSession(session(phase=samples.streaming(metadata=metadata)).terms, TimingConfig(load=load))
+    at(made, 0)
+    effects: tuple[Any, ...] = ()
+    for number in range(5):
+        signer = Signer(MemoryJournal(), samples.operator_keys(number))
+        message = signer.observe(samples.unsigned_observation(bytes(32), FIRST_TICK.observation_slot))
+        effects += made.receive(ObservationReceived(message), 0.0)
+    proposals = [of(SignProposal, effects), *(woken(made, after_s) for after_s in range(1, 12))]
+    assert [after_s for after_s, proposed in enumerate(proposals) if proposed] == expected_s
