@@ -37,9 +37,11 @@ from hourglass import Context, Workflow
 monitor = Workflow("bench-monitor")
 
 
-@monitor.continuous(operator_set=1, threshold="66.67%", timeout="1d", interval={interval_s}, keep="latest")
-async def balance(ctx: Context) -> int:
-    return await ctx.chain.balance(ctx.operator)
+@monitor.continuous(
+    operator_set=1, threshold="66.67%", timeout="1d", interval={interval_s}, until=True, tolerance="exact"
+)
+async def is_short(ctx: Context) -> bool:
+    return await ctx.chain.balance(ctx.operator) < 0
 """
 HANDLER_METHOD = "eth_getBalance"
 BLOCK_GAS = 10**10
