@@ -126,11 +126,14 @@ class _Bench:
         sent = [
             await send(chain.rpc, addresses, ExecuteWorkflow(self.workflow, b"%d" % index)) for index in new
         ]
+        timestamps: dict[str, int] = {}
         for transaction in sent:
             while (receipt := await chain.rpc.request("eth_getTransactionReceipt", transaction)) is None:
                 await asyncio.sleep(0.2)
-            block = await chain.rpc.request("eth_getBlockByNumber", receipt["blockNumber"], False)
-            self.started_at.append(int(block["timestamp"], 16))
+            if (height := receipt["blockNumber"]) not in timestamps:
+                block = await chain.rpc.request("eth_getBlockByNumber", height, False)
+                timestamps[height] = int(block["timestamp"], 16)
+            self.started_at.append(timestamps[height])
 
     def _due_ticks(self, now: float) -> list[int]:
         return [int(now - started_at) // self.interval_s + 1 for started_at in self.started_at]
