@@ -11,7 +11,7 @@ abandoned.
 """
 
 import asyncio
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -65,6 +65,36 @@ INITIAL_READ_BACKOFF_S, MAX_READ_BACKOFF_S = 0.1, 5.0
 
 
 @dataclass(slots=True)
+class OpenTicks:
+    """The streams whose current tick has no certificate yet, counted by their workflows' creators."""
+
+    _creators: dict[int, Address] = field(default_factory=dict)
+    """The creator for each session ID."""
+    _counts: Counter[Address] = field(default_factory=Counter)
+
+    def __len__(self) -> int:
+        return len(self._creators)
+
+    def add(self, session: int, creator: Address) -> None:
+        """Count the session, unless it is counted already."""
+        if session not in self._creators:
+            self._creators[session] = creator
+            self._counts[creator] += 1
+
+    def discard(self, session: int) -> None:
+        """Stop counting the session."""
+        if (creator := self._creators.pop(session, None)) is not None:
+            self._counts[creator] -= 1
+            if not self._counts[creator]:
+                del self._counts[creator]
+
+    def count_for(self, creator: Address) -> int:
+        """Return the number of open ticks without those of the busiest other creator, whose streams may be stalled."""
+        others = (count for other, count in self._counts.items() if other != creator)
+        return len(self) - max(others, default=0)
+
+
+@dataclass(slots=True)
 class OperatorLoad:
     """An estimate of how busy the operators are. All sessions share it and adapt their retry intervals."""
 
@@ -72,8 +102,7 @@ class OperatorLoad:
     """IDs of the sessions that have sent a request and received no response yet."""
     quorum_latencies_s: deque[float] = field(default_factory=lambda: deque(maxlen=QUORUM_LATENCY_WINDOW))
     """Time from request to quorum in the most recent phases."""
-    open_ticks: set[int] = field(default_factory=set)
-    """IDs of the streams' sessions whose current tick has no certificate yet."""
+    open_ticks: OpenTicks = field(default_factory=OpenTicks)
 
     @property
     def min_retry_interval_s(self) -> float:

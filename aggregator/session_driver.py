@@ -94,6 +94,8 @@ RESPONSE_OVERHEAD_BYTES = 512
 
 ALREADY_CLOSED_REASONS = FINAL_REASONS | {Reason.PHASE_NOT_OPEN}
 """Revert reasons which mean that the contract has already closed the attempt."""
+ROUTINE_TICK_REASONS = frozenset({Reason.DUPLICATE, Reason.LATE, Reason.STILL_WORKING})
+"""Problems that a burst of ticks causes in every stream at once. All streams share one limit on their log lines."""
 
 ResponseEvent = ObservationReceived | AttestationReceived | RefusalReceived
 """An event that carries an operator's response. Other parties control how many of these events arrive."""
@@ -297,7 +299,10 @@ class SessionDriver:
             self._monitor.record(events, effects, now)
             open_ticks = self.session.pace.load.open_ticks
             is_open = any(collection.decision is None for collection in self.session.collections.values())
-            (open_ticks.add if is_open else open_ticks.discard)(id(self))
+            if is_open:
+                open_ticks.add(id(self), self.session.terms.creator)
+            else:
+                open_ticks.discard(id(self))
         if not was_decided and self.session.decision is not None:
             self.edges.proofs.record_non_responders(self.session.terms, self.session.non_responders())
         for effect in effects:
@@ -497,7 +502,8 @@ class SessionDriver:
         self.edges.metrics.session_problems[reason] += 1
         self.diagnostics.record(operator, reason, detail)
         is_node_wide = operator is None and reason in NODE_BLOCKING_REASONS
-        times = (self.edges.repeated if is_node_wide else self.repeated).count_if_due((reason, operator))
+        is_shared = is_node_wide or (reason in ROUTINE_TICK_REASONS and self.session.terms.phase.is_stream)
+        times = (self.edges.repeated if is_shared else self.repeated).count_if_due((reason, operator))
         if not times:
             return
         log_method = partial(log.warning, advice=reason.advice) if is_node_wide else log.info

@@ -52,6 +52,10 @@ MIN_REQUESTS_PER_PHASE = 20
 
 The minimum applies even when operators are overloaded, because messages can be lost.
 """
+BURST_TICKS_PER_S = 40
+"""The lowest rate at which a burst of ticks is expected to drain. An earlier resend only lengthens the queue."""
+MAX_TICK_QUEUE_SHARE = 0.75
+"""The largest share of a tick's window for which a burst delays a resend. The rest serves to recover a lost message."""
 
 
 class GracePeriod(Enum):
@@ -85,6 +89,10 @@ class SlotTimers:
     """Time of the oldest request that has had no response yet."""
     _response_latency_s: float = 0.0
     """Latency of the first response to the latest request."""
+    _last_request_at: float | None = None
+    """Time of the latest request, or None if the next request must not be delayed."""
+    _peak_open_ticks: int = 0
+    """The size of the largest burst of ticks that this slot has seen."""
     _result_backoff: int = 1
     """Backoff multiplier for the next request for results."""
     _condition_backoff: float = float("inf")
@@ -122,8 +130,13 @@ class SlotTimers:
 
     def should_request(self, now: float) -> bool:
         """Return True if a request is due, and schedule the next one with backoff."""
+        queue_s = self._measure_tick_queue_s()
+        if self._last_request_at is not None:
+            # The first ticks of a burst send their requests before the size of the burst is known.
+            self.next_request_at = max(self.next_request_at, self._last_request_at + queue_s)
         is_time = now >= self.next_request_at
         if is_time:
+            self._last_request_at = now
             self._requested_at = now if self._requested_at is None else self._requested_at
             self.next_request_at = now + self._request_interval_s
             self._result_backoff = min(2 * self._result_backoff, MAX_BACKOFF_MULTIPLIER)
@@ -137,9 +150,7 @@ class SlotTimers:
         A burst of ticks can outlast a round. Each new round makes every operator verify and sign the tick again, which
         lengthens the queue.
         """
-        if not self.terms.phase.is_stream:
-            return True
-        until = proposed_at + min(self._tick_queue_s, self.length_s / 2)
+        until = proposed_at + self._measure_tick_queue_s()
         if now < until:
             self.wake_at = min(self.wake_at, until)
         return now >= until
@@ -158,7 +169,7 @@ class SlotTimers:
         The operators may see the condition become true slightly later than this node. The reset ensures that they are
         soon asked again.
         """
-        self.next_request_at, self._condition_backoff = now, 1
+        self.next_request_at, self._condition_backoff, self._last_request_at = now, 1, None
 
     def _has_elapsed(self, period: GracePeriod, lasts_s: float, now: float) -> bool:
         until = self._grace_started_at.setdefault(period, now) + lasts_s
@@ -189,10 +200,20 @@ class SlotTimers:
         saved_wei = len(missing - cost.proven) * cost.operator_gas * cost.gas_price_wei
         return max(MIN_GRACE_S, saved_wei / WEI_PER_SECOND)
 
-    @property
-    def _tick_queue_s(self) -> float:
-        """The time allowed for the operators to respond to the open ticks of all streams."""
-        return len(self.pace.load.open_ticks) / MAX_TICK_RETRIES_PER_S
+    def _measure_tick_queue_s(self) -> float:
+        """Return how long a stream's message may be queued behind the open ticks of other streams.
+
+        The peak counts, because the last ticks of a burst have waited for all the others.
+        """
+        if not self.terms.phase.is_stream:
+            return 0.0
+        self._peak_open_ticks = max(
+            self._peak_open_ticks, self.pace.load.open_ticks.count_for(self.terms.creator)
+        )
+        queue_s = self._peak_open_ticks / BURST_TICKS_PER_S
+        return min(
+            queue_s, MAX_TICK_QUEUE_SHARE * self.length_s, MAX_BACKOFF_MULTIPLIER * self.pace.solicit_s
+        )
 
     @property
     def _request_interval_s(self) -> float:
@@ -210,7 +231,9 @@ class SlotTimers:
         busy_s = max(2 * self._response_latency_s, self.pace.load.min_retry_interval_s)
         if self.terms.phase.is_stream:
             # The resend must still come within the tick's window.
-            busy_s = min(max(busy_s, self._tick_queue_s), self.length_s / 2)
+            busy_s = min(
+                max(busy_s, len(self.pace.load.open_ticks) / MAX_TICK_RETRIES_PER_S), self.length_s / 2
+            )
         return max(
             usual_s,
             min(busy_s, max(MAX_BACKOFF_MULTIPLIER * first_s, self.length_s / MIN_REQUESTS_PER_PHASE)),

@@ -10,7 +10,15 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, PhaseIndex, Round
+from hourglass.workflow.identifiers import (
+    ZERO_ADDRESS,
+    Address,
+    ChainTime,
+    InputsHash,
+    OperatorSetId,
+    PhaseIndex,
+    Round,
+)
 from hourglass.workflow.phases import PLANS, PhasePlan
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.trigger_conditions import DynamicCondition
@@ -59,6 +67,8 @@ class AttemptContext:
     """The round in which operators sign the result if the attempt is speculative and has no proposals."""
     alarm_backoff: AlarmBackoff | None = None
     """Set for a stream with `until` whose previous execution ended at an alarm."""
+    creator: Address = ZERO_ADDRESS
+    """The workflow's creator. Tasks and speculative attempts have no ticks, and leave it unset."""
 
     @property
     def is_speculative(self) -> bool:

@@ -224,6 +224,7 @@ class PhaseSource:
         is_declined = phase.is_stream and not await self.causes.is_sponsored(started.execution_id)
         return AttemptContext(
             is_declined=is_declined,
+            creator=workflow.creator,
             me=self.turns.me,
             slot=work.slot,
             started=started,

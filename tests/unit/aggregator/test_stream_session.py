@@ -1,10 +1,12 @@
 """An aggregator works a phase that keeps the latest value: one tick each second, and nothing grows."""
 
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import bn254
 import pytest
 import samples
+from structlog.testing import capture_logs
 
 from agent.signer.signer import Signer
 from aggregator.attempt.events import (
@@ -25,13 +27,15 @@ from aggregator.attempt.events import (
 from aggregator.attempt.pacing import SlotTimers
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
+from aggregator.attempt.timings import StepTimes
 from aggregator.leader_rotation import OperatorLoad, TimingConfig
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.aggregator_order import round_leader
-from hourglass.workflow.identifiers import ChainTime, Round, Tick
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime, Round, Tick
 from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.streams import FINAL_MARGIN_S, RETAINED_TICKS, StreamFormat, StreamValue
@@ -308,26 +312,68 @@ def test_no_key_waits_for_an_absent_operator() -> None:
     assert proposed_ticks(reports)[2:] == [(0.0, 49)] * 2
 
 
+def open_burst(load: OperatorLoad, ticks: int, creators: Sequence[Address] = (ZERO_ADDRESS,)) -> None:
+    """Open ticks for these creators in turn. The default is the creator of `session()`."""
+    for number in range(ticks):
+        load.open_ticks.add(number, creators[number % len(creators)])
+
+
+def request_times(timers: SlotTimers, seconds: Iterable[int]) -> list[int]:
+    return [now for now in seconds if timers.should_request(now)]
+
+
+def tick_timers(load: OperatorLoad) -> SlotTimers:
+    return SlotTimers(session().terms, TimingConfig(load=load), 12, for_results=False, next_request_at=0.0)
+
+
 @pytest.mark.parametrize(
-    ("open_ticks", "unanswered", "expected_s"), [(50, 0, 2), (500, 0, 5), (5_000, 0, 6), (0, 500, 6)]
+    ("open_ticks", "unanswered", "expected_s"),
+    [(50, 0, 2), (200, 0, 5), (500, 0, 9), (5_000, 0, 9), (0, 500, 6)],
 )
 def test_a_burst_of_ticks_delays_resends_but_only_within_the_window(
     open_ticks: int, unanswered: int, expected_s: float
 ) -> None:
-    load = OperatorLoad(set(range(unanswered)), open_ticks=set(range(open_ticks)))
-    timers = SlotTimers(session().terms, TimingConfig(load=load), 12, for_results=False, next_request_at=0.0)
-    assert timers.should_request(0.0)
-    assert timers.next_request_at == expected_s
+    load = OperatorLoad(set(range(unanswered)))
+    open_burst(load, open_ticks)
+    assert request_times(tick_timers(load), range(12))[:2] == [0, expected_s]
+
+
+def test_the_first_and_the_last_tick_of_a_burst_wait_for_the_whole_burst() -> None:
+    load = OperatorLoad()
+    timers = tick_timers(load)
+    assert timers.should_request(0)
+    open_burst(load, 500)
+    assert request_times(timers, range(1, 4)) == []
+    for number in range(499):
+        load.open_ticks.discard(number)
+    assert request_times(timers, range(4, 12)) == [9]
+
+
+@pytest.mark.parametrize(("creators", "expected_s"), [(1, 5), (10, 9)])
+def test_no_single_other_creator_can_cause_the_longer_delay(creators: int, expected_s: int) -> None:
+    load = OperatorLoad()
+    open_burst(load, 500, [Address(bytes([number + 1]) * 20) for number in range(creators)])
+    assert request_times(tick_timers(load), range(12))[:2] == [0, expected_s]
+
+
+async def test_streams_share_one_limit_on_the_log_lines_of_a_burst() -> None:
+    nothing: Any = None
+    edges = SessionDependencies(nothing, nothing, nothing, samples.BACKEND)
+    with capture_logs() as logged:
+        for _ in range(100):
+            SessionDriver(session(), edges, StepTimes())._log_problem(FIRST, Reason.DUPLICATE, "")
+    assert [line["times"] for line in logged] == [1, 2, 4, 8, 16, 32, 64]
 
 
 @pytest.mark.parametrize(
-    ("open_ticks", "expected_s"), [(50, [0, 3, 6, 9]), (500, [0, 5, 10]), (5_000, [0, 6])]
+    ("open_ticks", "expected_s"), [(50, [0, 3, 6, 9]), (200, [0, 5, 10]), (5_000, [0, 9])]
 )
 def test_a_burst_of_ticks_delays_further_proposals_but_only_within_the_window(
     open_ticks: int, expected_s: list[int]
 ) -> None:
     metadata = encode_continuous_metadata(12, 0, "stake_weighted_median", keeps_latest=True)
-    load = OperatorLoad(open_ticks=set(range(open_ticks)))
+    load = OperatorLoad()
+    open_burst(load, open_ticks)
     made = PhaseSession(session(phase=samples.streaming(metadata=metadata)).terms, TimingConfig(load=load))
     at(made, 0)
     effects: tuple[Any, ...] = ()
