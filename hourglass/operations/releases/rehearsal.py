@@ -78,6 +78,7 @@ async def load_bundle(bundle: Bundle, packages: Path | None, chain_id: int | Non
         failure = await _load_confined(bundle, code, packages, environment)
         if failure is None:
             failure = await _load_unconfined(bundle, code, packages, environment)
+        failure = failure.removeprefix(f"{', '.join(bundle.manifest.specs(code))}: ")
     if not (failure := failure.replace(f"{code}{os.sep}", "").replace(f"{packages}{os.sep}", "")):
         return None
     if INCOMPLETE.search(failure):
