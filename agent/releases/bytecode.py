@@ -34,7 +34,9 @@ InThread = Callable[..., Awaitable[Any]]
 log = structlog.get_logger(__name__)
 
 
-async def compile_packages(folder: Path, confinement: Confinement, max_bytes: int, in_thread: InThread) -> None:
+async def compile_packages(
+    folder: Path, confinement: Confinement, max_bytes: int, in_thread: InThread
+) -> None:
     """Write a `.pyc` file for each Python file in the folder, until the time or `max_bytes` of disk space is used up.
 
     Bytecode only saves time, so a file that is left out is no error: Python compiles it when it is imported.
@@ -85,7 +87,9 @@ def _write(batch: Sequence[tuple[Path, bytes]]) -> None:
             (cache / f"{source.stem}.{sys.implementation.cache_tag}.pyc").write_bytes(compiled)
 
 
-async def _compile(sources: Sequence[Path], confinement: Confinement) -> AsyncGenerator[tuple[Path, bytes], None]:
+async def _compile(
+    sources: Sequence[Path], confinement: Confinement
+) -> AsyncGenerator[tuple[Path, bytes], None]:
     """Yield each source file with its bytecode. Stop early if the process ends or exceeds a limit."""
     await confinement.quota.wait_to_start_process()
     # The launcher runs the script only after confining it, so its report is not needed, and goes to standard error.

@@ -50,11 +50,15 @@ def provided_modules() -> tuple[str, ...] | None:
         if not extra:
             # Debian's packages have no RECORD.
             record = installed.read_text("RECORD")
-            modules.update(_modules_in(record) if record else (installed.read_text("top_level.txt") or name).split())
+            modules.update(
+                _modules_in(record) if record else (installed.read_text("top_level.txt") or name).split()
+            )
         for requirement in map(Requirement, installed.requires or ()):
             marker = requirement.marker
             if name == DISTRIBUTION or marker is None or marker.evaluate({"extra": extra}):
-                pending += [(canonicalize_name(requirement.name), wanted) for wanted in ("", *requirement.extras)]
+                pending += [
+                    (canonicalize_name(requirement.name), wanted) for wanted in ("", *requirement.extras)
+                ]
     return tuple(sorted(modules))
 
 

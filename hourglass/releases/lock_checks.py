@@ -108,7 +108,9 @@ def check_declared(lock: Lock, pyproject: bytes, python: str) -> Iterator[str]:
     """Yield a warning if `pyproject.toml` has dependencies that the lock file does not satisfy."""
     platform = OperatorPlatform(python)
     try:
-        declared = map(Requirement, tomllib.loads(decode_text(pyproject)).get("project", {}).get("dependencies", ()))
+        declared = map(
+            Requirement, tomllib.loads(decode_text(pyproject)).get("project", {}).get("dependencies", ())
+        )
         unlocked = [
             f"{requirement.name}{requirement.specifier}"
             for requirement in declared

@@ -105,7 +105,9 @@ def _conditions(packages: list[Table]) -> dict[int, set[Condition]]:
             known.add(condition)
             if len(known) > MAX_ALTERNATIVES:
                 raise _too_complex(package["name"])
-            edges = package.get("optional-dependencies", {}).get(extra) if extra else package.get("dependencies")
+            edges = (
+                package.get("optional-dependencies", {}).get(extra) if extra else package.get("dependencies")
+            )
             pending += [(following, condition) for following in edges or ()]
     return {
         number: conditions
@@ -115,17 +117,21 @@ def _conditions(packages: list[Table]) -> dict[int, set[Condition]]:
 
 
 def _target(packages: list[Table], edge: Table) -> int:
-    """Return the position of the package that an edge names. It has a version and source only if the name is ambiguous."""
+    """Return the position of an edge's package. An edge has a version and source only if its name is ambiguous."""
     keys = [key for key in ("name", "version", "source") if key in edge]
     (number,) = (
-        number for number, package in enumerate(packages) if all(package.get(key) == edge[key] for key in keys)
+        number
+        for number, package in enumerate(packages)
+        if all(package.get(key) == edge[key] for key in keys)
     )
     return number
 
 
 def _marker(name: str, conditions: set[Condition]) -> str:
     terms = sorted(
-        " and ".join(f"({part})" if " or " in part and len(condition) > 1 else part for part in sorted(condition))
+        " and ".join(
+            f"({part})" if " or " in part and len(condition) > 1 else part for part in sorted(condition)
+        )
         for condition in conditions
     )
     if len(marker := " or ".join(terms)) > MAX_MARKER_LENGTH:
@@ -153,7 +159,9 @@ def _pylock_entries(packages: list[Table]) -> Iterator[tuple[Table, str, list[tu
                 "handlers need."
             )
         wheels = package.get("wheels", ())
-        hashes = [(wheel.get("name") or _file_name(wheel), wheel["hashes"].get("sha256", "")) for wheel in wheels]
+        hashes = [
+            (wheel.get("name") or _file_name(wheel), wheel["hashes"].get("sha256", "")) for wheel in wheels
+        ]
         yield package, marker, hashes
 
 

@@ -42,7 +42,9 @@ class SourceUses:
     """Code that the operators' Python version cannot parse. `name` is the parser's message."""
 
 
-def find_uses(files: Mapping[str, bytes], entry_points: Iterable[str], python: str | None = None) -> SourceUses:
+def find_uses(
+    files: Mapping[str, bytes], entry_points: Iterable[str], python: str | None = None
+) -> SourceUses:
     """Follow the imports of the workflow files through the bundle. No code runs.
 
     Imports under `if TYPE_CHECKING`, and those whose ImportError is caught, are optional and therefore not reported.
@@ -131,7 +133,9 @@ def _imports(node: ast.AST, is_optional: bool = False) -> Iterator[tuple[str, in
             for alias in names:
                 name = ".".join(part for part in (module, alias.name) if part and part != "*")
                 yield name, level, node.lineno, is_optional
-        case ast.Call(ast.Name("import_module") | ast.Attribute(attr="import_module"), [ast.Constant(str(name))]):
+        case ast.Call(
+            ast.Name("import_module") | ast.Attribute(attr="import_module"), [ast.Constant(str(name))]
+        ):
             yield name, 0, node.lineno, is_optional
         case ast.If(ast.Name("TYPE_CHECKING") | ast.Attribute(attr="TYPE_CHECKING"), _, orelse):
             for child in orelse:
@@ -169,7 +173,9 @@ def _path_constants(tree: ast.Module) -> Iterator[tuple[str, int]]:
                 if isinstance(left, ast.Call):
                     inner.add(left)
                     operands[:0] = left.args
-        constants = [part for part in operands if isinstance(part, ast.Constant) and isinstance(part.value, str)]
+        constants = [
+            part for part in operands if isinstance(part, ast.Constant) and isinstance(part.value, str)
+        ]
         inner.update(constants)
         path = "/".join(str(part.value) for part in constants)
         if path and len(path) <= MAX_PATH_CHARACTERS and path.isprintable():

@@ -61,7 +61,8 @@ def usable_wheels(dependency: Dependency, files: Iterable[IndexFile]) -> list[In
     """
     ranks, ranked = _tag_ranks(), []
     for file in files:
-        if supported := [ranks[tag] for tag in wheel_tags(dependency, file) if tag in ranks]:
+        supported = [ranks[tag] for tag in wheel_tags(dependency, file) if tag in ranks]
+        if supported:
             ranked.append((min(supported), file.name, file))
     return [file for *_, file in sorted(ranked, key=lambda entry: entry[:2])]
 
