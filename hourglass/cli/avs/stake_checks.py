@@ -1,7 +1,8 @@
 """The checks of `hourglass avs check` that grade operator sets, their tables and their stake."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from fractions import Fraction
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
@@ -159,16 +160,13 @@ class StakeChecks:
             if each.terms and not obstacle
         ]
         tables, remark = ([None], "") if obstacle else await self._read_valid_tables()
-        penalty = min(
-            sum(
-                shares * min((wads.get(strategy, 0) for wads in rates), default=0) // WAD
-                for row in self._limit_to_table(table, members, rows)
-                for strategy, shares in zip(strategies, row, strict=True)
-            )
-            for table in tables
-        )
         threshold = (await self.thresholds())[0]
-        result = grade_value(sum(map(sum, rows)), penalty, threshold, self.value_at_risk)
+        least_wads = [min((wads.get(strategy, 0) for wads in rates), default=0) for strategy in strategies]
+        stakes = dict(zip(members, rows, strict=True))
+        cost = min(
+            cheapest_quorum_loss(self._list_losses(table, stakes, least_wads), threshold) for table in tables
+        )
+        result = grade_value(sum(map(sum, rows)), cost, threshold, self.value_at_risk)
         if obstacle:
             result = replace(
                 result, seen=f"{result.seen} The cost is zero because {obstacle}.", advice=ARBITER_ADVICE
@@ -204,20 +202,20 @@ class StakeChecks:
             remark += " An earlier table is still valid, but could not be read, and may cost less."
         return [latest, *usable], remark
 
-    def _limit_to_table(
-        self, table: AnyTable | None, members: Sequence[Address], rows: Sequence[Sequence[int]]
-    ) -> Sequence[Sequence[int]]:
-        """Leave out the stake that came after a table, because a quorum does not need it."""
-        if table is None:
-            return rows
-        weights, limited = {operator.address: operator.weights[0] for operator in table.operators}, []
-        for member, row in zip(members, rows, strict=True):
-            total = counted = sum(row)
+    def _list_losses(
+        self, table: AnyTable | None, stakes: Mapping[Address, Sequence[int]], wads: Sequence[int]
+    ) -> Iterator[tuple[int, int]]:
+        """Yield each operator's weight and penalty. Stake that came after a table is left out: no quorum needs it."""
+        weights = {member: sum(row) for member, row in stakes.items()}
+        if table is not None:
+            weights = {operator.address: operator.weights[0] for operator in table.operators}
+        for operator, weight in weights.items():
+            row = stakes.get(operator, [0] * len(wads))
+            total = sum(row)
             # A custom calculator's weights need not be shares.
-            if member not in weights or self.entry.table_calculator is None:
-                counted = min(total, weights.get(member, 0))
-            limited.append([shares * counted // max(total, 1) for shares in row])
-        return limited
+            counted = min(total, weight) if self.entry.table_calculator is None else total
+            penalty = sum(shares * wad // WAD for shares, wad in zip(row, wads, strict=True))
+            yield weight, penalty * counted // max(total, 1)
 
     async def _staleness_s(self) -> int:
         site = self.deployment.stake
@@ -253,9 +251,22 @@ def grade_concentration(weights: Sequence[int], thresholds: Sequence[int]) -> Ch
     return passes(f"{seen}, and can neither sign nor halt alone.")
 
 
-def grade_value(slashable: int, penalty: int, threshold: int, value_at_risk: int | None) -> CheckResult:
-    """Compare the value at risk with the smallest quorum's part of `penalty`, which all operators would pay."""
-    at_stake, quorum = penalty * threshold // BASIS_POINTS, f"a {threshold / 100:g}% quorum"
+def cheapest_quorum_loss(losses: Iterable[tuple[int, int]], threshold: int) -> int:
+    """Return a lower bound on a quorum's penalty, given each operator's weight and penalty.
+
+    An operator keeps its weight in a table after a slash, so those with the least to lose per weight count first.
+    """
+    rates = sorted((Fraction(penalty, weight), weight) for weight, penalty in losses if weight)
+    missing, loss = Fraction(sum(weight for _, weight in rates) * threshold, BASIS_POINTS), Fraction()
+    for rate, weight in rates:
+        taken = min(missing, Fraction(weight))
+        missing, loss = missing - taken, loss + rate * taken
+    return int(loss)
+
+
+def grade_value(slashable: int, at_stake: int, threshold: int, value_at_risk: int | None) -> CheckResult:
+    """Compare the value at risk with what the cheapest quorum would lose."""
+    quorum = f"a {threshold / 100:g}% quorum"
     seen = f"{format_shares(slashable)} are slashable, and a false result costs {quorum} {format_shares(at_stake)}."
     if value_at_risk is None:
         advice = "Pass --value-at-risk with the most that false results could take from all consumers."

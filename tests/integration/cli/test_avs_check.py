@@ -18,7 +18,12 @@ from hourglass.certificate.digests import workflow_id
 from hourglass.chain.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.cli.avs.files import load_avs
-from hourglass.cli.avs.stake_checks import grade_concentration, grade_expiry, grade_value
+from hourglass.cli.avs.stake_checks import (
+    cheapest_quorum_loss,
+    grade_concentration,
+    grade_expiry,
+    grade_value,
+)
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
 from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS
@@ -199,11 +204,16 @@ async def test_the_weakest_way_to_act_as_an_account_counts(launch: Launch) -> No
             assert (control.strength, text in control.description) == (strength, True), control
 
 
+def test_the_cheapest_quorum_consists_of_those_with_the_least_to_lose() -> None:
+    losses = [(30, 15), (0, 99), (70, 0)]
+    assert [cheapest_quorum_loss(losses, threshold) for threshold in (6_667, 8_000, 10_000)] == [0, 5, 15]
+
+
 def test_limits_are_graded_at_their_boundaries() -> None:
     stakes = ([6_667, 3_333], [6_666, 3_334], [3_334, 3_333, 3_333], [3_333, 3_333, 3_333, 1])
     graded = [grade_concentration(weights, [6_667]).verdict.value for weights in stakes]
     assert graded == ["fails", "warns", "warns", "passes"]
-    assert [grade_value(200, 100, 5_000, value).verdict.value for value in (49, 50)] == ["passes", "fails"]
+    assert [grade_value(200, 50, 5_000, value).verdict.value for value in (49, 50)] == ["passes", "fails"]
     assert [grade_expiry("", age_s, (20, 20), 10).verdict.value for age_s in (10, 11)] == ["passes", "fails"]
 
 
