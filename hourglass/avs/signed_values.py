@@ -25,11 +25,13 @@ from hourglass.certificate.ticks import (
     verify_tick_signatures,
 )
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
+from hourglass.chain.codec import SELECTOR_BYTES, declare_functions
 from hourglass.chain.port import PhaseView
 from hourglass.chain.submitted_certificate import decode_verified_certificate
 from hourglass.common.keccak import keccak
+from hourglass.errors import HourglassError
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -37,6 +39,7 @@ from hourglass.workflow.identifiers import (
     Address,
     Attempt,
     BasisPoints,
+    ChainTime,
     ExecutionId,
     InputsHash,
     MessageHash,
@@ -59,6 +62,11 @@ SUBMISSIONS = (
     "deliverReport(address,bytes,bytes)",
 )
 """The functions that take a certificate for a result, a tick or a report."""
+REPORT_ABI = (
+    "(uint256,(address,uint32,uint40,uint24),bool,"
+    "(bytes32,uint64,bytes32,address,bytes,uint32,address,uint64,uint32,uint64,bytes,bytes))"
+)
+"""Reads the workflow's name as bytes. Contracts accept invalid UTF-8, with which forgers could hide a report."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +86,8 @@ class Claim:
     """A result's attempt and inputs, which the attempt's ticks also sign."""
     is_confirmed: bool = False
     """True for a report that repeats what the source chain has."""
+    time: ChainTime | None = None
+    """The time at which a tick claims that its value held."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,8 +130,9 @@ class SignedValue:
         ):
             return replace(self, claim=replace(claim, kind=Kind.UNCERTIFIED_ALARM))
         indices = decode_bitmap(tick.signers, len(table.operators)) or ()
+        signed = StreamValue.decode(tick.value)
         return SignedValue(
-            replace(claim, value=StreamValue.decode(tick.value).value, message_hash=scope.message_hash(tick)),
+            replace(claim, value=signed.value, time=signed.time, message_hash=scope.message_hash(tick)),
             table,
             tuple(sorted(table.operators[index].address for index in indices)),
         )
@@ -132,8 +143,17 @@ class SignedValue:
 
 
 @dataclass(frozen=True, slots=True)
+class Findings:
+    """The outcome of a search for certificates."""
+
+    values: dict[MessageHash, SignedValue]
+    failures: list[Exception]
+    """The errors of the calls that could not be checked. Each such call may hold another value."""
+
+
+@dataclass(frozen=True, slots=True)
 class CertificateSearch:
-    """The context that calldata lacks. Every method may raise ChainError or ConfigError."""
+    """The context that calldata lacks."""
 
     chain: EvmChain
     reports: Address | None
@@ -143,44 +163,49 @@ class CertificateSearch:
     accepted_quorum: Callable[[int], Awaitable[tuple[OperatorSetId, BasisPoints]]]
     """Returns the operator set and the threshold that a destination chain requires of reports."""
 
-    async def find(self, data: bytes) -> list[SignedValue]:
+    async def find(self, data: bytes) -> Findings:
         """Return every validly signed value in a stream proof, or in calldata that may wrap the submitting calls."""
-        found: dict[MessageHash, SignedValue] = {}
-        async for claim, certificate in self._claims(data):
-            stated = PhaseCertificate(claim.phase_index, Round(0), b"", certificate).claimed_result
-            if stated.message_hash != claim.message_hash:
-                continue
-            table = await self.chain.operator_table(claim.operator_set, stated.reference_timestamp)
-            verified = decode_verified_certificate(certificate, claim.message_hash, table, default_backend())
-            if verified and (signers := signers_of(verified, table)):
-                signed = SignedValue(claim, table, tuple(signers)).with_liable_signers()
-                earlier = found.get(signed.claim.message_hash, signed).signers
-                found[signed.claim.message_hash] = replace(
-                    signed, signers=tuple(sorted({*signed.signers, *earlier}))
-                )
-        return list(found.values())
+        found: dict[tuple[MessageHash, ReferenceTimestamp], SignedValue] = {}
+        failures: list[Exception] = []
+        for claims in self._candidates(data):
+            try:
+                async for claim, certificate in claims:
+                    if signed := await self._verify(claim, certificate):
+                        key = signed.claim.message_hash, signed.table.reference_timestamp
+                        signers = {*signed.signers, *found.get(key, signed).signers}
+                        found[key] = replace(signed, signers=tuple(sorted(signers)))
+            # Forgers can put a decoy call inside the bytes that they sign, where the arbiter cannot remove it.
+            except (HourglassError, ValueError, OverflowError) as error:
+                failures.append(error)
+        # A message may be signed under several tables. The latest one with liable signers leaves the most time.
+        ranked = sorted(found.values(), key=lambda each: (not each.excuse, each.table.reference_timestamp))
+        return Findings({signed.claim.message_hash: signed for signed in ranked}, failures)
 
-    async def _claims(self, data: bytes) -> AsyncIterator[tuple[Claim, bytes]]:
+    async def _verify(self, claim: Claim, certificate: bytes) -> SignedValue | None:
+        stated = PhaseCertificate(claim.phase_index, Round(0), b"", certificate).claimed_result
+        if stated.message_hash != claim.message_hash:
+            return None
+        table = await self.chain.operator_table(claim.operator_set, stated.reference_timestamp)
+        verified = decode_verified_certificate(certificate, claim.message_hash, table, default_backend())
+        if verified and (signers := signers_of(verified, table)):
+            return SignedValue(claim, table, tuple(signers)).with_liable_signers()
+        return None
+
+    def _candidates(self, data: bytes) -> Iterator[AsyncIterator[tuple[Claim, bytes]]]:
+        """Yield the claims and the certificate of each part of the data that looks like a submission."""
         proofs = [data]
         for function, arguments in _find_submissions(data):
             if function == "submitPhaseResult":
-                async for claim in self._result_claims(*arguments[:-1]):
-                    yield claim, arguments[-1]
+                yield _with_certificate(self._result_claims(*arguments[:-1]), arguments[-1])
             elif function.startswith("deliver"):
-                async for claim in self._report_claims(*arguments[-2:]):
-                    yield claim, arguments[-1]
+                yield _with_certificate(self._report_claims(*arguments[-2:]), arguments[-1])
             else:
                 proofs += arguments[0] if function.startswith("updatePriceFeeds") else arguments[-1:]
         for encoded in proofs:
-            try:
-                proof = StreamProof.decode(encoded)
-            except ValueError:
-                continue
-            # Tick 0 is a phase's result, which a handler can shape like a stream's value.
-            if not proof.tick:
-                continue
-            async for claim in self._tick_claims(proof):
-                yield claim, proof.certificate
+            for proof in StreamProof.decode_leniently(encoded):
+                # Tick 0 is a phase's result, which a handler can shape like a stream's value.
+                if proof.tick:
+                    yield _with_certificate(self._tick_claims(proof), proof.certificate)
 
     async def _result_claims(
         self, execution: ExecutionId, index: PhaseIndex, round: Round, result: bytes
@@ -237,11 +262,12 @@ class CertificateSearch:
                 phase.consensus_threshold,
                 proof.message_hash(source),
                 phase,
+                time=proof.signed.time,
             )
 
     async def _report_claims(self, encoded: bytes, certificate: bytes) -> AsyncIterator[Claim]:
         try:
-            (report,) = load_contract("Reports").decode_result("reportOf", encoded)
+            (report,) = abi.decode_leniently([REPORT_ABI], encoded)
         except ValueError:
             return
         if self.reports is None:
@@ -295,16 +321,24 @@ class CertificateSearch:
             and (view.status, view.result_hash) == (PhaseStatus.COMPLETED, keccak(result))
             # Consumers judge a result's age and order by these times.
             and (whole.started_at, view.started_at) == (started_at, phase_started_at)
-            and workflow == digests.workflow_id(*origin, creator, name, version)
+            and (text := name.decode(errors="replace")).encode() == name
+            and workflow == digests.workflow_id(*origin, creator, text, version)
             and execution == digests.execution_id(*origin, workflow, number, initiator, payload)
         )
         return view if is_true else None
 
 
+async def _with_certificate(
+    claims: AsyncIterator[Claim], certificate: bytes
+) -> AsyncIterator[tuple[Claim, bytes]]:
+    async for claim in claims:
+        yield claim, certificate
+
+
 def _find_submissions(data: bytes) -> Iterator[tuple[str, tuple[Any, ...]]]:
     for signature in SUBMISSIONS:
-        abi, selector = declare_functions(signature), keccak(signature.encode())[:SELECTOR_BYTES]
+        declared, selector = declare_functions(signature), keccak(signature.encode())[:SELECTOR_BYTES]
         start = -1
         while (start := data.find(selector, start + 1)) >= 0:
             with suppress(ValueError):
-                yield abi.decode_call(data[start:])
+                yield declared.decode_call(data[start:])

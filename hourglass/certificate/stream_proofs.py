@@ -4,8 +4,10 @@ A verifier does not have to trust the sender of a proof. The verifier computes t
 and takes the stake from the operator table.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import AnyTable, decode_certificate, verify_certificate_for_curve
@@ -106,7 +108,17 @@ class StreamProof:
     def decode(cls, data: bytes) -> "StreamProof":
         """Decode an ABI-encoded proof. Raises ValueError for invalid data."""
         format = FORMAT_BY_FIRST_WORD.get(data[: abi.WORD], StreamFormat.PLAIN)
-        fields, *rest = abi.decode(PROOF_TYPES[format], data)
+        return cls._from_abi_values(format, *abi.decode(PROOF_TYPES[format], data))
+
+    @classmethod
+    def decode_leniently(cls, data: bytes) -> Iterator["StreamProof"]:
+        """Yield the proof that a feed of each format would read from the data. Feeds accept padding."""
+        for format, types in PROOF_TYPES.items():
+            with suppress(ValueError):
+                yield cls._from_abi_values(format, *abi.decode_leniently(types, data))
+
+    @classmethod
+    def _from_abi_values(cls, format: StreamFormat, fields: tuple[Any, ...], *rest: Any) -> "StreamProof":
         version, number, initiator, attempt, tick, round, time, count, value, certificate = fields
         signed = StreamValue(time, count, value, rest[0] if rest else b"", format)
         return cls(

@@ -10,7 +10,7 @@ import typer
 from hourglass.avs.exposure import Exposure, read_exposures
 from hourglass.avs.networks import stake_settings
 from hourglass.avs.offences import rule_of
-from hourglass.avs.signed_values import CertificateSearch, SignedValue
+from hourglass.avs.signed_values import CertificateSearch, Findings, SignedValue
 from hourglass.avs.slasher import Slash, SlashingScope, Stage
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -25,7 +25,7 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ConfigError, DecodeError, RefusedError, RevertedError
+from hourglass.errors import ConfigError, DecodeError, HourglassError, RefusedError, RevertedError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
@@ -169,6 +169,7 @@ async def signers(
         "execution": "0x" + claim.execution_id.hex(),
         "phase": claim.phase_index,
         "value": "0x" + claim.value.hex(),
+        **({} if claim.time is None else {"value time": format_timestamp(claim.time)}),
         "message hash": "0x" + claim.message_hash.hex(),
         "operator set": str(claim.operator_set),
         "table": format_timestamp(table.reference_timestamp),
@@ -256,7 +257,7 @@ async def _find_signed_values(
     workflow: str | None,
     creator: str | None,
     payload: str,
-) -> list[SignedValue]:
+) -> Findings:
     source, reports = await context.chain(), context.network.chain.reports
 
     async def accepted_quorum(chain_id: int) -> tuple[OperatorSetId, BasisPoints]:
@@ -274,14 +275,19 @@ async def _find_signed_values(
     return await search.find(await _read_submission(context, submission, on_chain))
 
 
-def _select(found: list[SignedValue], submission: str, message_hash: str | None) -> SignedValue:
+def _select(findings: Findings, submission: str, message_hash: str | None) -> SignedValue:
     """Return the only value, or the one with this hash. An alarm usually shares a transaction with its action."""
+    found, failures = list(findings.values.values()), findings.failures
+    if failures and not found and isinstance(failures[0], HourglassError):
+        raise failures[0]
     by_hash = {"0x" + signed.claim.message_hash.hex(): signed for signed in found}
-    if message_hash is None and len(found) == 1:
+    if message_hash is None and len(found) == 1 and not failures:
         return found[0]
     if message_hash is not None and message_hash.lower() in by_hash:
         return by_hash[message_hash.lower()]
     detail = f"{submission} holds {len(found)} valid certificates of this network."
+    if failures:
+        detail += f" Another call in it could not be checked ({failures[0]})."
     hint = "For a tick, check --workflow and --input. A file may hold a single call, from a trace."
     if found:
         hint = "Select one with --message-hash: " + "; ".join(

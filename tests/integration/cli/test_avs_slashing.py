@@ -7,6 +7,7 @@ import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import astuple, dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +42,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.avs.files import load_avs
 from hourglass.cli.common.network import load_network
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RefusedError
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
 from hourglass.testing.rehearsal import STRATEGY
@@ -472,6 +474,10 @@ async def test_a_forged_alarm_costs_the_signers_of_its_tick_or_else_its_own(
         await drill.pass_time(WINDOW_S)
         assert (ruled["kind"], await drill.execute_slashes()) == ("alarm", ["executed"] * 3)
         assert await drill.stakes() == [100 * ETHER] + [75 * ETHER] * 3
+        # The table still gives the slashed operators a quorum, and they have only half as much to lose.
+        ((_, seen),) = await drill.check("value at risk")
+        assert "quorum 33.335 ether" in seen
+        assert ruled["value time"] == format_timestamp(attempt[1].started_at)
 
 
 async def test_a_report_is_an_offence_only_if_it_misstates_the_source_chain(launch: Launch) -> None:
@@ -528,6 +534,57 @@ async def test_only_a_quorum_can_be_accused_whichever_version_its_tick_names(lau
         # Tick 0 is a phase's result, which a handler can shape like a stream's value.
         with pytest.raises(RefusedError, match="holds 0 valid certificates"):
             await is_offence(1, 0, QUORUM)
+
+
+@pytest.mark.parametrize(
+    "disguise", ["call in the result", "padded proof", "second table", "name that is not UTF-8"]
+)
+async def test_forgers_cannot_hide_their_certificate_from_the_arbiter(launch: Launch, disguise: str) -> None:
+    async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
+        chain, owner = drill.chain, launch.account("owner").address
+        slot, view, table = await drill.start(monitor())
+        deliver, options = partial(load_contract("RemoteDeliveries").encode_call, "deliver"), []
+        facts = slot.execution_id, 1, view.workflow_id, owner, "price", 1, owner, 0, 0, 0, b"", b""
+        report = 31_338, (RECIPIENT, 1, 0, 0), True, facts
+        if disguise == "call in the result":
+            # The result is signed, so the arbiter cannot cut out this report for an unknown chain.
+            decoy = deliver(encode([REPORT_ABI], [(999, *report[1:])]), b"")
+            result = encode(
+                ALARM_ABI, astuple(replace(drill.certify_tick(slot, view, table, 1, QUORUM), signature=decoy))
+            )
+            data = drill.encode_submission(slot, view, table, result)
+            signed = digests.message_hash(slot, drill.key, view.inputs_hash, result)
+            with pytest.raises(RefusedError, match=f"could not be checked.*{signed.hex()}"):
+                await drill.evidence("signers", drill.write("calls", data.hex().encode()))
+            options = ["--message-hash", "0x" + signed.hex()]
+        elif disguise == "padded proof":
+            proof = StreamProof(1, 1, owner, 1, 7, 0, StreamValue(1, 7, encode(["int256"], [1])), b"")
+            source = StreamSource(chain.chain_id, chain.state_machine, owner, "price", 0, b"", drill.key)
+            proof = replace(proof, certificate=drill.certify(table, proof.message_hash(source)))
+            data = declare_functions("update(bytes)").encode_call("update", proof.encode() + b"\x00")
+            options = ["--workflow", "price", "--creator", str(owner)]
+        elif disguise == "second table":
+            await join(launch, "operator-5", drill.key.avs, is_ecdsa=True)
+            await drill.pass_time(1)
+            await launch.rehearsal.transport_tables()
+            later = (await drill.start(workflow("immediate")))[2]
+            result = encode(ALARM_ABI, astuple(drill.certify_tick(slot, view, table, 0, QUORUM)))
+            signed = digests.message_hash(slot, drill.key, view.inputs_hash, result)
+            data = drill.encode_submission(slot, view, table, result) + chain.machine.encode_call(
+                "submitPhaseResult", slot.execution_id, 0, 0, result, drill.certify(later, signed, QUORUM[:1])
+            )
+        else:
+            encoded = encode([REPORT_ABI], [report]).replace(b"price", b"\xff" * 5)
+            identifier = digests.report_id(drill.key, report)
+            place = report_slot(
+                chain.chain_id, drill.contracts["reports"], identifier, table.reference_timestamp
+            )
+            data = deliver(
+                encoded, drill.certify(table, digests.report_message_hash(place.in_round(0), encoded))
+            )
+        answer = await drill.evidence("signers", drill.write("calls", data.hex().encode()), *options)
+        assert answer["slashable if false"]
+        assert [row["operator"] for row in answer["signers"]] == drill.addresses(QUORUM)
 
 
 async def test_an_arbiter_cannot_hide_a_ruling_from_the_vetoer(launch: Launch) -> None:
