@@ -66,7 +66,9 @@ export function selectKeys(value: StreamValue, keys: readonly string[]): StreamV
 /** Makes `JSON.stringify` write the values as the HTTP API does. It would otherwise write a Map as `{}`. */
 function withJson(values: Map<string, KeyedValue>): ReadonlyMap<string, KeyedValue> {
   const toJSON = () =>
-    Object.fromEntries([...values].map(([key, one]) => [key, { value: `${one.value}`, confidence: `${one.confidence}` }]));
+    Object.fromEntries(
+      [...values].map(([key, one]) => [key, { value: `${one.value}`, confidence: `${one.confidence}` }]),
+    );
   return Object.defineProperty(values, "toJSON", { value: toJSON });
 }
 
