@@ -336,15 +336,14 @@ class AvsConfig(StrictModel):
         return self
 
     def _require_independence(self, arbiter: str, vetoer: str) -> None:
-        interested = dict.fromkeys(self.creators, "a creator") | {
-            self.core_chain.owner or self.owner: "the owner"
-        }
+        interested = dict.fromkeys(self.operators, "an operator") | dict.fromkeys(self.creators, "a creator")
+        interested[self.core_chain.owner or self.owner] = "the owner"
         interested |= {entry.recipient: "a recipient" for entry in self.operator_sets if entry.recipient}
         for role, account in (("arbiter", arbiter), ("vetoer", vetoer)):
             if account in interested:
                 raise ValueError(
-                    f"the {role} {account} is also {interested[account]}, and could profit from slashing honest "
-                    "operators: choose an independent account"
+                    f"the {role} {account} is also {interested[account]}, and could profit from how a slash is "
+                    "decided: choose an independent account"
                 )
             interested[account] = f"the {role}"
 

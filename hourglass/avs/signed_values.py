@@ -4,7 +4,7 @@ Certificates are verified against the operator table's keys, because the on-chai
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from secrets import token_bytes
 from typing import Any
@@ -67,6 +67,9 @@ REPORT_ABI = (
     "(bytes32,uint64,bytes32,address,bytes,uint32,address,uint64,uint32,uint64,bytes,bytes))"
 )
 """Reads the workflow's name as bytes. Contracts accept invalid UTF-8, with which forgers could hide a report."""
+FIELDS_OFFSET = WORD_BYTES.to_bytes(WORD_BYTES)
+"""The first word of a certificate's standard encoding."""
+MAX_TIMESTAMP = 2**32 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,46 +169,47 @@ class CertificateSearch:
     async def find(self, data: bytes) -> Findings:
         """Return every validly signed value in a stream proof, or in calldata that may wrap the submitting calls."""
         found: dict[tuple[MessageHash, ReferenceTimestamp], SignedValue] = {}
+        claimed: dict[MessageHash, Claim] = {}
         failures: list[Exception] = []
         for claims in self._candidates(data):
-            try:
-                async for claim, certificate in claims:
-                    if signed := await self._verify(claim, certificate):
+            with _recording(failures):
+                async for claim in claims:
+                    claimed[claim.message_hash] = claim
+        for claim in claimed.values():
+            for timestamp, certificate in _find_certificates(data, claim.message_hash):
+                with _recording(failures):
+                    if signed := await self._verify(claim, timestamp, certificate):
                         key = signed.claim.message_hash, signed.table.reference_timestamp
                         signers = {*signed.signers, *found.get(key, signed).signers}
                         found[key] = replace(signed, signers=tuple(sorted(signers)))
-            # Forgers can put a decoy call inside the bytes that they sign, where the arbiter cannot remove it.
-            except (HourglassError, ValueError, OverflowError) as error:
-                failures.append(error)
         # A message may be signed under several tables. The latest one with liable signers leaves the most time.
         ranked = sorted(found.values(), key=lambda each: (not each.excuse, each.table.reference_timestamp))
         return Findings({signed.claim.message_hash: signed for signed in ranked}, failures)
 
-    async def _verify(self, claim: Claim, certificate: bytes) -> SignedValue | None:
-        stated = PhaseCertificate(claim.phase_index, Round(0), b"", certificate).claimed_result
-        if stated.message_hash != claim.message_hash:
-            return None
-        table = await self.chain.operator_table(claim.operator_set, stated.reference_timestamp)
+    async def _verify(
+        self, claim: Claim, timestamp: ReferenceTimestamp, certificate: bytes
+    ) -> SignedValue | None:
+        table = await self.chain.operator_table(claim.operator_set, timestamp)
         verified = decode_verified_certificate(certificate, claim.message_hash, table, default_backend())
         if verified and (signers := signers_of(verified, table)):
             return SignedValue(claim, table, tuple(signers)).with_liable_signers()
         return None
 
-    def _candidates(self, data: bytes) -> Iterator[AsyncIterator[tuple[Claim, bytes]]]:
-        """Yield the claims and the certificate of each part of the data that looks like a submission."""
+    def _candidates(self, data: bytes) -> Iterator[AsyncIterator[Claim]]:
+        """Yield the claims of each part of the data that looks like a submission."""
         proofs = [data]
         for function, arguments in _find_submissions(data):
             if function == "submitPhaseResult":
-                yield _with_certificate(self._result_claims(*arguments[:-1]), arguments[-1])
+                yield self._result_claims(*arguments[:-1])
             elif function.startswith("deliver"):
-                yield _with_certificate(self._report_claims(*arguments[-2:]), arguments[-1])
+                yield self._report_claims(*arguments[-2:])
             else:
                 proofs += arguments[0] if function.startswith("updatePriceFeeds") else arguments[-1:]
         for encoded in proofs:
             for proof in StreamProof.decode_leniently(encoded):
                 # Tick 0 is a phase's result, which a handler can shape like a stream's value.
                 if proof.tick:
-                    yield _with_certificate(self._tick_claims(proof), proof.certificate)
+                    yield self._tick_claims(proof)
 
     async def _result_claims(
         self, execution: ExecutionId, index: PhaseIndex, round: Round, result: bytes
@@ -278,14 +282,16 @@ class CertificateSearch:
         execution, *_, index, _, _, result = certified
         key, threshold = await self.accepted_quorum(destination)
         claim = Claim(Kind.REPORT, execution, index, result, key, threshold, MessageHash(b""))
-        timestamp = PhaseCertificate(index, Round(0), b"", certificate).claimed_result.reference_timestamp
-        view = await self._find_reported_phase(certified)
-        for signed, definition_hash in self._report_hashes(
-            digests.report_id(key, report), encoded, timestamp
-        ):
-            # Operators copy a report from the source chain, even if the phase's own signers were Byzantine.
-            is_copy = view is not None and definition_hash in (None, view.definition_hash)
-            yield replace(claim, message_hash=signed, is_confirmed=is_copy)
+        view, base_id = await self._find_reported_phase(certified), digests.report_id(key, report)
+        # Contracts that decode the certificate follow its offset, and the others ignore it.
+        for reading in (certificate, FIELDS_OFFSET + certificate[WORD_BYTES:]):
+            timestamp = PhaseCertificate(index, Round(0), b"", reading).claimed_result.reference_timestamp
+            if timestamp > MAX_TIMESTAMP:
+                continue
+            for signed, definition_hash in self._report_hashes(base_id, encoded, timestamp):
+                # Operators copy a report from the source chain, even if the phase's own signers were Byzantine.
+                is_copy = view is not None and definition_hash in (None, view.definition_hash)
+                yield replace(claim, message_hash=signed, is_confirmed=is_copy)
 
     def _report_hashes(
         self, base_id: bytes, encoded: bytes, timestamp: ReferenceTimestamp
@@ -328,11 +334,26 @@ class CertificateSearch:
         return view if is_true else None
 
 
-async def _with_certificate(
-    claims: AsyncIterator[Claim], certificate: bytes
-) -> AsyncIterator[tuple[Claim, bytes]]:
-    async for claim in claims:
-        yield claim, certificate
+@contextmanager
+def _recording(failures: list[Exception]) -> Iterator[None]:
+    """Record an error and go on. Forgers can put a decoy in the signed bytes, where the arbiter cannot remove it."""
+    try:
+        yield
+    except (HourglassError, ValueError, OverflowError) as error:
+        failures.append(error)
+
+
+def _find_certificates(data: bytes, message_hash: MessageHash) -> Iterator[tuple[ReferenceTimestamp, bytes]]:
+    """Yield everything in the data that starts like a certificate of this message, with its table's timestamp.
+
+    A certificate's own offset is no guide. Feeds and deliveries ignore it, and the state machine follows it to any
+    place in the calldata.
+    """
+    start = WORD_BYTES - 1
+    while (start := data.find(message_hash, start + 1)) >= 0:
+        fields = data[start - WORD_BYTES :]
+        if (timestamp := int.from_bytes(fields[:WORD_BYTES])) <= MAX_TIMESTAMP:
+            yield ReferenceTimestamp(timestamp), FIELDS_OFFSET + fields
 
 
 def _find_submissions(data: bytes) -> Iterator[tuple[str, tuple[Any, ...]]]:

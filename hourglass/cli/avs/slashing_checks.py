@@ -1,10 +1,10 @@
 """The checks of `hourglass avs check` that grade who can slash, and find what a false result would cost."""
 
 from collections.abc import AsyncIterator, Iterator, Sequence
-from itertools import combinations
+from itertools import combinations, product
 
 from hourglass.avs.config import EXECUTION_S, SLASHABLE_S
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import MANAGER, AvsDeployment, Site
 from hourglass.avs.exposure import Exposure, read_exposures
 from hourglass.avs.offences import find_excuse, kinds_acted_on
 from hourglass.chain.codec import load_contract
@@ -28,21 +28,22 @@ async def check_slashing(deployment: AvsDeployment, key: OperatorSetId) -> Async
             yield (fails if exposure.recipient else warns)(seen, advice=SLASHING_ADVICE)
             continue
         yield passes(seen)
-        config = deployment.config
-        authors = [deployment.stake.owner, *map(Address.parse, config.creators)]
-        parties = [("arbiter", account) for account in powers.arbiters]
-        parties += [("vetoer", account) for account in powers.vetoers]
-        parties += [("interested party", account) for account in (*authors, exposure.recipient) if account]
-        for (role, first), (other_role, second) in combinations(dict.fromkeys(parties), 2):
-            if (
-                powers.arbiters
-                and role != other_role
-                and await _share_signer(deployment.stake, first, second)
-            ):
+        if not powers.arbiters:
+            continue
+        site = deployment.stake
+        authors = [site.owner, *map(Address.parse, deployment.config.creators)]
+        members = await site.read(MANAGER, site.eigenlayer("allocation_manager"), "getMembers", key)
+        deciders = [("arbiter", account) for account in powers.arbiters]
+        deciders += [("vetoer", account) for account in powers.vetoers]
+        others = [("interested party", account) for account in (*authors, exposure.recipient) if account]
+        others += [("operator", member) for member in members]
+        pairs = *combinations(deciders, 2), *product(deciders, dict.fromkeys(others))
+        for (role, first), (other_role, second) in pairs:
+            if role != other_role and await _share_signer(site, first, second):
                 yield warns(
                     f"The {role} {first} shares a signer with the {other_role} {second}.",
                     advice="Choose an arbiter and a vetoer that are independent of each other, of the owner, of the "
-                    "authors and of the recipient.",
+                    "authors, of the operators and of the recipient.",
                 )
 
 

@@ -536,8 +536,20 @@ async def test_only_a_quorum_can_be_accused_whichever_version_its_tick_names(lau
             await is_offence(1, 0, QUORUM)
 
 
+def without_offset(certificate: bytes) -> bytes:
+    """Overwrite a certificate's first word, which feeds and deliveries ignore."""
+    return b"\xff" * 32 + certificate[32:]
+
+
 @pytest.mark.parametrize(
-    "disguise", ["call in the result", "padded proof", "second table", "name that is not UTF-8"]
+    "disguise",
+    [
+        "call in the result",
+        "padded proof",
+        "second table",
+        "certificate after the arguments",
+        "name that is not UTF-8",
+    ],
 )
 async def test_forgers_cannot_hide_their_certificate_from_the_arbiter(launch: Launch, disguise: str) -> None:
     async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
@@ -560,7 +572,8 @@ async def test_forgers_cannot_hide_their_certificate_from_the_arbiter(launch: La
         elif disguise == "padded proof":
             proof = StreamProof(1, 1, owner, 1, 7, 0, StreamValue(1, 7, encode(["int256"], [1])), b"")
             source = StreamSource(chain.chain_id, chain.state_machine, owner, "price", 0, b"", drill.key)
-            proof = replace(proof, certificate=drill.certify(table, proof.message_hash(source)))
+            certificate = without_offset(drill.certify(table, proof.message_hash(source)))
+            proof = replace(proof, certificate=certificate)
             data = declare_functions("update(bytes)").encode_call("update", proof.encode() + b"\x00")
             options = ["--workflow", "price", "--creator", str(owner)]
         elif disguise == "second table":
@@ -573,18 +586,35 @@ async def test_forgers_cannot_hide_their_certificate_from_the_arbiter(launch: La
             data = drill.encode_submission(slot, view, table, result) + chain.machine.encode_call(
                 "submitPhaseResult", slot.execution_id, 0, 0, result, drill.certify(later, signed, QUORUM[:1])
             )
+        elif disguise == "certificate after the arguments":
+            result = encode(ALARM_ABI, astuple(drill.certify_tick(slot, view, table, 0, QUORUM)))
+            certificate = drill.certify(
+                table, digests.message_hash(slot, drill.key, view.inputs_hash, result)
+            )
+            arguments = slot.execution_id, 0, 0, result, certificate[:32]
+            data = chain.machine.encode_call("submitPhaseResult", *arguments) + certificate[32:]
+            await drill.sender("aggregator").send(CallContract(chain.state_machine, data))
         else:
             encoded = encode([REPORT_ABI], [report]).replace(b"price", b"\xff" * 5)
             identifier = digests.report_id(drill.key, report)
             place = report_slot(
                 chain.chain_id, drill.contracts["reports"], identifier, table.reference_timestamp
             )
-            data = deliver(
-                encoded, drill.certify(table, digests.report_message_hash(place.in_round(0), encoded))
-            )
+            certificate = drill.certify(table, digests.report_message_hash(place.in_round(0), encoded))
+            data = deliver(encoded, without_offset(certificate))
         answer = await drill.evidence("signers", drill.write("calls", data.hex().encode()), *options)
         assert answer["slashable if false"]
         assert [row["operator"] for row in answer["signers"]] == drill.addresses(QUORUM)
+
+
+async def test_the_check_warns_if_the_arbiter_is_an_operator(launch: Launch) -> None:
+    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
+        assert [verdict for verdict, _ in await drill.check("slashing")] == ["passes"]
+        launch.edit(open_registration=True)
+        await launch.settle()
+        await join(launch, "arbiter", drill.key.avs, is_ecdsa=True)
+        (_, (verdict, seen)) = await drill.check("slashing")
+        assert (verdict, f"with the operator {launch.address('arbiter')}" in seen) == ("warns", True)
 
 
 async def test_an_arbiter_cannot_hide_a_ruling_from_the_vetoer(launch: Launch) -> None:
@@ -730,6 +760,8 @@ async def test_plan_rejects_terms_that_cannot_be_enforced_or_that_pay_a_judge(la
         ({"slashing": slashing | {"arbiter": owner}}, "is also the owner"),
         ({"slashing": slashing | {"vetoer": slashing["arbiter"]}}, "is also the arbiter"),
         ({"creators": [slashing["vetoer"].lower()]}, "is also a creator"),
+        ({"operators": [slashing["vetoer"]]}, "vetoer .* is also an operator"),
+        ({"operators": [slashing["arbiter"]]}, "arbiter .* is also an operator"),
         ({"operator_sets": [entry | {"recipient": slashing["arbiter"]}]}, "is also a recipient"),
         ({"operator_sets": [entry | {"recipient": owner}], "slashing": None}, "needs `slashing`"),
         (
