@@ -288,7 +288,10 @@ def _select(findings: Findings, submission: str, message_hash: str | None) -> Si
     detail = f"{submission} holds {len(found)} valid certificates of this network."
     if failures:
         detail += f" Another call in it could not be checked ({failures[0]})."
-    hint = "For a tick, check --workflow and --input. A file may hold a single call, from a trace."
+    hint = (
+        "For a tick, check --workflow and --input. A file may hold a single call from a trace, followed by the "
+        "`verifyCertificate` call that it made."
+    )
     if found:
         hint = "Select one with --message-hash: " + "; ".join(
             f"{text} ({signed.claim.kind} of phase {signed.claim.phase_index} of 0x{signed.claim.execution_id.hex()})"

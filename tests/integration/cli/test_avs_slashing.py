@@ -607,6 +607,24 @@ async def test_forgers_cannot_hide_their_certificate_from_the_arbiter(launch: La
         assert [row["operator"] for row in answer["signers"]] == drill.addresses(QUORUM)
 
 
+async def test_a_trace_supplies_a_certificate_whose_offsets_point_backwards(launch: Launch) -> None:
+    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
+        slot, view, table = await drill.start(workflow("immediate"))
+        standard = drill.certify(table, digests.message_hash(slot, drill.key, view.inputs_hash, b"false"))
+        header, signatures = standard[32:96], standard[128:]
+        back = (-len(signatures)).to_bytes(32, signed=True)
+        twisted = (32 + len(signatures)).to_bytes(32) + signatures + header + back
+        call = drill.chain.machine.encode_call(
+            "submitPhaseResult", slot.execution_id, 0, 0, b"false", twisted
+        )
+        await drill.sender("aggregator").send(CallContract(drill.chain.state_machine, call))
+        with pytest.raises(RefusedError, match=r"holds 0 valid certificates.*verifyCertificate"):
+            await drill.evidence("signers", drill.write("call", call.hex().encode()))
+        # The state machine encodes the certificate afresh for the verifier.
+        answer = await drill.evidence("signers", drill.write("calls", (call + standard).hex().encode()))
+        assert [row["operator"] for row in answer["signers"]] == drill.addresses(QUORUM)
+
+
 async def test_the_check_warns_if_the_arbiter_is_an_operator(launch: Launch) -> None:
     async with start_drill(launch, {"curve": "ecdsa"}) as drill:
         assert [verdict for verdict, _ in await drill.check("slashing")] == ["passes"]
