@@ -38,7 +38,7 @@ def folder(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.M
 
     async def read(_: object) -> Any:
         async with Gateway(creator.egress) as gateway:
-            return release_review._evaluate(announced, creator, folder, gateway, 5_000)
+            return release_review._evaluate(announced, creator, folder, gateway, 5_000, frozenset())
 
     @asynccontextmanager
     async def connect(_: object) -> AsyncIterator[None]:
