@@ -66,6 +66,7 @@ def test_ci_runs_every_suite_without_a_filter() -> None:
 
 
 def test_no_end_to_end_or_container_test_is_left_to_the_soak_suite() -> None:
-    """The exception repeats the installation of test_systemd.py on each Debian release."""
+    """The exceptions repeat a test of CI: on each Debian release, and with the real pandas and OpenAI SDK."""
     sources = [path for folder in ("e2e", "containers") for path in (ROOT / "tests" / folder).rglob("*.py")]
-    assert [path.name for path in sources if "mark.soak" in path.read_text("utf-8")] == ["test_debian.py"]
+    marked = {path.name for path in sources if "mark.soak" in path.read_text("utf-8")}
+    assert marked == {"test_debian.py", "test_uv_project_guide.py"}
