@@ -46,7 +46,7 @@ INFLATE_BYTES = 1024
 
 def prepare_response(response: Response, secrets: Sequence[SecretHistory], max_bytes: int) -> Steps[Response]:
     """Decompress a response and remove `secrets` from it, so that the handler may see it. Raises RefusedError."""
-    body = yield from _decompress(response, max_bytes, may_have_secret=bool(secrets))
+    body = yield from _decompress(response, secrets, max_bytes)
     headers = [(name, value) for name, value in response.headers if name.lower() not in FRAMING_HEADERS]
     if secrets:
         if response.status == PARTIAL_CONTENT or body.startswith(ARCHIVE_SIGNATURES):
@@ -96,7 +96,7 @@ def _has_wrapper(body: bytes) -> bool:
     return True
 
 
-def _decompress(response: Response, max_bytes: int, may_have_secret: bool) -> Steps[bytes]:
+def _decompress(response: Response, secrets: Sequence[SecretHistory], max_bytes: int) -> Steps[bytes]:
     encoding = header(response.headers, "content-encoding").lower()
     is_plain_transfer = header(response.headers, "transfer-encoding").lower() in ("", "chunked")
     if not response.body or (is_plain_transfer and encoding in ("", "identity")):
@@ -105,12 +105,14 @@ def _decompress(response: Response, max_bytes: int, may_have_secret: bool) -> St
         raise RefusedError(Reason.HTTP_FAILED, "The response has an encoding other than gzip or deflate.")
     # Some servers send `deflate` without the zlib wrapper (RFC 9110, 8.4.1.2).
     is_raw = encoding == "deflate" and not _has_wrapper(response.body)
-    if is_raw and may_have_secret:
-        # Without a checksum, a handler's bytes around an echo can make the decoder copy parts of the unknown secret.
-        raise RefusedError(
-            Reason.SECRET_NOT_ALLOWED,
-            "The host receives a secret, and its response is raw deflate data, which cannot be scrubbed.",
-        )
+    if is_raw and secrets:
+        # Without a checksum, a handler's bytes around an uncompressed echo can make the decoder copy parts of it.
+        compressed = response.body.decode("latin-1")
+        if (yield from scrub(compressed, secrets)) != compressed:
+            raise RefusedError(
+                Reason.SECRET_NOT_ALLOWED,
+                "The response is raw deflate data that contains a secret, and cannot be scrubbed.",
+            )
     decompressor = zlib.decompressobj(RAW_DEFLATE if is_raw else GZIP_OR_ZLIB)
     body = bytearray()
     with suppress(zlib.error):

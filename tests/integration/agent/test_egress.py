@@ -490,6 +490,13 @@ async def test_response_that_cannot_be_scrubbed_is_withheld(world: World, reply:
         await world.client(retries=0).get(world.url(), headers=AUTH)
 
 
+async def test_raw_deflate_from_a_host_with_a_secret_is_read_and_scrubbed(world: World) -> None:
+    body = zlib.compress(f"{'padding ' * 50}{VALUE}".encode(), wbits=-15)
+    assert VALUE.encode() not in body
+    world.replies = [web.Response(body=body, headers={"Content-Encoding": "deflate"})]
+    assert (await world.client().get(world.url(), headers=AUTH)).text == f"{'padding ' * 50}{KEY}"
+
+
 async def test_echo_inside_raw_deflate_is_withheld(world: World) -> None:
     # The bytes around the echo do not depend on the secret. They make the decoder copy all but its last character.
     echo = VALUE.encode()
