@@ -103,16 +103,17 @@ def _decompress(response: Response, secrets: Sequence[SecretHistory], max_bytes:
         return response.body
     if not is_plain_transfer or encoding not in ("gzip", "x-gzip", "deflate"):
         raise RefusedError(Reason.HTTP_FAILED, "The response has an encoding other than gzip or deflate.")
-    # Some servers send `deflate` without the zlib wrapper (RFC 9110, 8.4.1.2).
-    is_raw = encoding == "deflate" and not _has_wrapper(response.body)
-    if is_raw and secrets:
-        # Without a checksum, a handler's bytes around an uncompressed echo can make the decoder copy parts of it.
+    if secrets:
+        # A handler's bytes around an uncompressed echo can make the decoder copy parts of it. A checksum is no
+        # obstacle: CRC-32 is linear, so further copies can cancel the secret's contribution.
         compressed = response.body.decode("latin-1")
         if (yield from scrub(compressed, secrets)) != compressed:
             raise RefusedError(
                 Reason.SECRET_NOT_ALLOWED,
-                "The response is raw deflate data that contains a secret, and cannot be scrubbed.",
+                "The response's compressed data contains a secret, so it cannot be scrubbed.",
             )
+    # Some servers send `deflate` without the zlib wrapper (RFC 9110, 8.4.1.2).
+    is_raw = encoding == "deflate" and not _has_wrapper(response.body)
     decompressor = zlib.decompressobj(RAW_DEFLATE if is_raw else GZIP_OR_ZLIB)
     body = bytearray()
     with suppress(zlib.error):

@@ -508,6 +508,15 @@ async def test_echo_inside_raw_deflate_is_withheld(world: World) -> None:
     assert await refusal(world.client().get(world.url(), headers=AUTH)) is Reason.SECRET_NOT_ALLOWED
 
 
+@pytest.mark.parametrize(("encoding", "wbits"), [("gzip", 31), ("deflate", 31), ("deflate", 15)])
+async def test_uncompressed_echo_never_reaches_the_decoder(world: World, encoding: str, wbits: int) -> None:
+    body = zlib.compress(VALUE.encode(), level=0, wbits=wbits)
+    # A valid and an invalid checksum get the same refusal, so neither confirms a guess.
+    for reply in (body, body[:-1] + bytes([body[-1] ^ 1])):
+        world.replies = [web.Response(body=reply, headers={"Content-Encoding": encoding})]
+        assert await refusal(world.client().get(world.url(), headers=AUTH)) is Reason.SECRET_NOT_ALLOWED
+
+
 async def test_echo_in_headers_and_redirects_is_scrubbed(world: World) -> None:
     target = world.url("other.test", f"/?key={quote(VALUE)}")
     world.replies = [redirect(target), redirect(target)]
