@@ -162,7 +162,7 @@ async def test_every_forbidden_action_is_denied(
 async def test_code_is_confined_while_it_is_imported(start: Start, mocks: dict[str, Any]) -> None:
     with pytest.raises(ExceptionGroup) as caught:
         await start("early", prefix=f"open({mocks['key']!r})\n")
-    assert caught.group_contains(ConfigError, match="workflow.py, line 1: PermissionError")
+    assert caught.group_contains(ConfigError, match="workflow.py, line 1: .*PermissionError")
 
 
 @pytest.mark.parametrize("search_path", ["/mock/lib:", ".", "/proc/self/cwd"])
