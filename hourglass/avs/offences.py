@@ -54,7 +54,7 @@ class Rule:
     """The meaning of a signature on one kind of value."""
 
     vouches: str
-    """What an honest signer has checked. The text follows "A signature vouches that"."""
+    """The checks that an honest signer has made. The text follows "A signature vouches that"."""
     liable: Liable
     needs_tolerance: bool = False
     """True if an honest operator compares the value with its observation only under a tolerance."""

@@ -30,7 +30,7 @@ class Use:
 
 @dataclass(slots=True)
 class SourceUses:
-    """What the workflow files use, and the bundled modules that they import, directly or indirectly."""
+    """The uses found in the workflow files and in the bundled modules that they import, directly or indirectly."""
 
     imports: list[Use] = field(default_factory=list)
     """Imports that neither the bundle nor the agent provides. `from a import b` appears as `a.b`."""
