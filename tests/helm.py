@@ -42,6 +42,21 @@ class Helm:
         """Render the chart with a file of values."""
         return self.run("template", RELEASE, str(CHART), "--values", str(values), *arguments)
 
+    def render_file(self, name: str, *arguments: str, chart: Path = CHART) -> Manifest:
+        """Return the manifest that one template produces for the example `agent`."""
+        options = ("--values", str(values_of("agent")), "--show-only", f"templates/{name}", *arguments)
+        done = self.run("template", RELEASE, str(chart), *options)
+        assert done.returncode == 0, done.stderr
+        manifest: Manifest = yaml.safe_load(done.stdout)
+        return manifest
+
+    def package(self, folder: Path) -> Path:
+        """Write the chart's archive into the folder, and return its path."""
+        done = self.run("package", str(CHART), "--destination", str(folder))
+        assert done.returncode == 0, done.stderr
+        (archive,) = folder.glob("hourglass-*.tgz")
+        return archive
+
     def render(self, example: str, *arguments: str) -> dict[str, Manifest]:
         """What the chart makes of one of its examples, by kind: it has one of each."""
         done = self.template(values_of(example), *arguments)

@@ -61,6 +61,8 @@ VALUES = _object_schema(
         enabled=BOOLEAN, **{"from": KUBERNETES_OBJECTS, "egress": KUBERNETES_OBJECTS}
     ),
     serviceMonitor=_object_schema(enabled=BOOLEAN, interval=STRING, labels=KUBERNETES_OBJECT),
+    prometheusRule=_object_schema(enabled=BOOLEAN, labels=KUBERNETES_OBJECT),
+    grafanaDashboard=_object_schema(enabled=BOOLEAN, labels=KUBERNETES_OBJECT),
     **{"global": KUBERNETES_OBJECT},
 )
 """Schema of the chart's own values. Helm adds `global` when the chart is used as a subchart."""

@@ -2,6 +2,7 @@
 program: agent
 
 # The program's settings, as documented in docs/reference/configuration.md. The chart adds `journal` and `api`.
+# A change restarts the pod, except in `releases`, which the running agent applies.
 config: {}
 
 # Names of Secrets to mount in /etc/hourglass/secrets. `config` can refer to the mounted files.
@@ -75,4 +76,16 @@ networkPolicy:
 serviceMonitor:
   enabled: false
   interval: 15s
+  labels: {}
+
+# The alert rules, as a PrometheusRule for the Prometheus Operator. They cover every node that Prometheus scrapes, so
+# enable them in one Helm release only.
+prometheusRule:
+  enabled: false
+  labels: {}
+
+# The dashboard, as a ConfigMap for Grafana's sidecar. It also covers every node, so enable it in one Helm release only.
+grafanaDashboard:
+  enabled: false
+  # The labels that the sidecar selects. Empty means `grafana_dashboard: "1"`.
   labels: {}

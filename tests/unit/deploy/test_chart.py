@@ -1,8 +1,10 @@
 """The Helm chart, rendered by Helm: Kubernetes takes it, nodes take their settings, and no key is used twice."""
 
 import asyncio
+import json
 import re
 import shlex
+import shutil
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -34,6 +36,9 @@ PROGRAMS: dict[str, type[BaseModel]] = {
     "signer.yaml": SignerConfig,
     "aggregator.yaml": AggregatorConfig,
 }
+MONITORING = ROOT / "deploy" / "monitoring"
+WITH_MONITORING = ("--set", "prometheusRule.enabled=true,grafanaDashboard.enabled=true")
+CREATOR = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266"
 UNDER_WAY_S = 10
 """What a node gives to the work under way, once it is told to stop."""
 
@@ -62,6 +67,17 @@ def settings(manifests: dict[str, Manifest]) -> BaseModel:
     """As the node reads them."""
     ((name, text),) = manifests["ConfigMap"]["data"].items()
     return check_settings(parse_raw_settings(text, Path(name)), PROGRAMS[name])
+
+
+def checksum(manifests: dict[str, Manifest]) -> str:
+    """Return the annotation whose change replaces the pod."""
+    return str(manifests["StatefulSet"]["spec"]["template"]["metadata"]["annotations"]["checksum/config"])
+
+
+def with_releases(**releases: Any) -> tuple[str, ...]:
+    """Return the arguments that give an agent this `releases` section."""
+    section = {"directory": "/var/lib/hourglass/releases", "creators": [{"address": CREATOR}]} | releases
+    return "--set-json", f"config.releases={json.dumps(section)}", "--set", f"config.chain.releases={CREATOR}"
 
 
 def variables_of_image(target: str) -> dict[str, str]:
@@ -187,11 +203,49 @@ def test_without_settings_it_says_what_to_do(helm: Helm) -> None:
 
 
 def test_changed_settings_restart_the_node(helm: Helm) -> None:
-    def checksum(*arguments: str) -> str:
-        template = helm.render("agent", *arguments)["StatefulSet"]["spec"]["template"]
-        return str(template["metadata"]["annotations"]["checksum/config"])
+    changed = helm.render("agent", "--set", "config.handler_timeout_s=5")
+    assert checksum(helm.render("agent")) != checksum(changed)
 
-    assert checksum() != checksum("--set", "config.handler_timeout_s=5")
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"creators": []},
+        {"creators": [{"address": CREATOR}, {"address": "0x" + "11" * 20}]},
+        {"creators": [{"address": CREATOR, "delay_s": "24h", "limits": {"memory_mib": 256}}]},
+        {"index": "https://index.example.org/simple"},
+    ],
+    ids=["creator removed", "creator added", "creator changed", "index"],
+)
+def test_changed_release_settings_reach_the_running_pod(helm: Helm, change: dict[str, Any]) -> None:
+    before, after = helm.render("agent", *with_releases()), helm.render("agent", *with_releases(**change))
+    assert settings(before) != settings(after)
+    assert before["StatefulSet"] == after["StatefulSet"]
+    # The kubelet never updates a mount that has a `subPath`.
+    assert {"name": "config", "mountPath": "/etc/hourglass", "readOnly": True} in node(after)["volumeMounts"]
+
+
+@pytest.mark.parametrize(
+    "change", ["config.handler_timeout_s=5", "config.releases.directory=/var/lib/hourglass/other"]
+)
+def test_startup_settings_restart_an_agent_that_runs_releases(helm: Helm, change: str) -> None:
+    before, after = (helm.render("agent", *with_releases(), *more) for more in ((), ("--set", change)))
+    assert checksum(before) != checksum(after)
+
+
+@pytest.mark.parametrize(
+    ("path", "restarts"), [("/etc/hourglass/llm.key", True), ("/etc/hourglass-keys/llm.key", False)]
+)
+def test_file_mounted_beside_the_settings_keeps_working_with_restarts(
+    helm: Helm, path: str, restarts: bool
+) -> None:
+    mount = (
+        "--set-json",
+        f"extraVolumeMounts={json.dumps([{'name': 'a', 'mountPath': path, 'subPath': 'b'}])}",
+    )
+    before, after = (helm.render("agent", *mount, *with_releases(idle_s=idle_s)) for idle_s in (1, 2))
+    assert (checksum(before) != checksum(after)) is restarts
+    assert ("subPath" in node(after)["volumeMounts"][0]) is restarts
 
 
 # ── Keys and journal ──────────────────────────────────────────────────────────────────────────────────
@@ -310,7 +364,7 @@ def test_a_node_that_is_down_is_one_that_the_alert_asks_for(helm: Helm, program:
     """A job is called like its service otherwise, and that like the release."""
     settings = ("--set", "serviceMonitor.enabled=true", "--set", "networkPolicy.enabled=false")
     monitor = helm.render(program, *settings)["ServiceMonitor"]["spec"]
-    named = {one["targetLabel"]: one["replacement"] for one in monitor["endpoints"][0].get("relabelings", ())}
+    named = {one["targetLabel"]: one.get("replacement") for one in monitor["endpoints"][0]["relabelings"]}
     (down,) = (rule.condition for rule in RULES if rule.name == "HourglassNodeDown")
     up = frozenset({("job", named.get("job", RELEASE))})
     numbers = MetricHistory(_values={"up": {up: 0.0}})
@@ -331,6 +385,51 @@ def test_a_signer_is_asked_where_it_listens(helm: Helm) -> None:
     manifests = helm.render("signer", "--set", "config.listen.address=0.0.0.0:7001")
     assert node(manifests)["ports"] == [{"name": "main", "containerPort": 7001}]
     assert node(manifests)["command"][-2:] == ["--config", node(manifests)["volumeMounts"][0]["mountPath"]]
+
+
+# ── Alert rules and dashboard ─────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize("name", ["alerts.yaml", "dashboard.json"])
+def test_chart_links_to_the_monitoring_files_instead_of_copying_them(name: str) -> None:
+    assert (CHART / "files" / name).resolve() == (MONITORING / name).resolve()
+
+
+def test_packaged_chart_installs_the_alert_rules_and_the_dashboard_unchanged(
+    helm: Helm, tmp_path: Path
+) -> None:
+    archive = helm.package(tmp_path)
+    rules = helm.render_file("prometheusrule.yaml", *WITH_MONITORING, chart=archive)
+    assert rules["spec"] == yaml.safe_load((MONITORING / "alerts.yaml").read_bytes())
+    dashboard = helm.render_file("dashboard.yaml", *WITH_MONITORING, chart=archive)
+    assert dashboard["data"] == {"hourglass.json": (MONITORING / "dashboard.json").read_text("utf-8")}
+    assert dashboard["metadata"]["labels"]["grafana_dashboard"] == "1"
+    assert kubernetes_validate.validate(dashboard, NEWEST, strict=True) == NEWEST
+
+
+@pytest.mark.parametrize(
+    ("section", "template"),
+    [("prometheusRule", "prometheusrule.yaml"), ("grafanaDashboard", "dashboard.yaml")],
+)
+def test_monitoring_resources_carry_the_labels_that_select_them(
+    helm: Helm, section: str, template: str
+) -> None:
+    manifest = helm.render_file(template, *WITH_MONITORING, "--set", f"{section}.labels.release=monitoring")
+    assert manifest["metadata"]["labels"]["release"] == "monitoring"
+
+
+def test_values_of_an_earlier_chart_need_no_monitoring_sections(helm: Helm) -> None:
+    """`helm upgrade --reuse-values` ignores the new chart's defaults."""
+    assert helm.render("agent", "--set", "prometheusRule=null,grafanaDashboard=null") == helm.render("agent")
+
+
+@pytest.mark.parametrize("name", ["alerts.yaml", "dashboard.json"])
+def test_checkout_without_symbolic_links_is_rejected(helm: Helm, tmp_path: Path, name: str) -> None:
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    (chart / "files" / name).write_text(str((CHART / "files" / name).readlink()), "utf-8")
+    done = helm.run("template", RELEASE, str(chart), "--values", str(values_of("agent")), *WITH_MONITORING)
+    assert done.returncode != 0
+    assert f"files/{name} must be a symbolic link" in done.stderr
 
 
 # ── The page ──────────────────────────────────────────────────────────────────────────────────────────

@@ -43,6 +43,36 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- toPrettyJson $config }}
 {{- end }}
 
+{{- /*
+"true" if the running agent receives changes to `config.releases`. The kubelet updates a ConfigMap only if it is mounted
+as a directory, and cannot mount a single file inside that directory, as an extra mount might require.
+*/}}
+{{- define "hourglass.reloadsReleases" -}}
+{{- $reloads := not (empty .Values.config.releases) }}
+{{- range .Values.extraVolumeMounts }}
+{{- if hasPrefix "/etc/hourglass/" (printf "%s/" (clean .mountPath)) }}{{ $reloads = false }}{{ end }}
+{{- end }}
+{{- if $reloads }}true{{ end }}
+{{- end }}
+
+{{- /* A checksum of the settings that the node reads only at startup. A new checksum replaces the pod. */}}
+{{- define "hourglass.startupChecksum" -}}
+{{- $values := deepCopy .Values }}
+{{- if include "hourglass.reloadsReleases" . }}
+{{- $_ := set $values.config "releases" (pick $values.config.releases "directory") }}
+{{- end }}
+{{- include "hourglass.config" (dict "Values" $values) | sha256sum }}
+{{- end }}
+
+{{- /* The content of a link to deploy/monitoring. Without support for links, Git writes the target's path instead. */}}
+{{- define "hourglass.linkedFile" -}}
+{{- $content := (first .).Files.Get (last .) }}
+{{- if or (empty $content) (hasPrefix "../" $content) }}
+{{- fail (printf "The chart's %s must be a symbolic link into deploy/monitoring: clone with `git clone -c core.symlinks=true`." (last .)) }}
+{{- end }}
+{{- $content }}
+{{- end }}
+
 {{- /* Validation rules that values.schema.json cannot express. */}}
 {{- define "hourglass.check" -}}
 {{- with .Values }}

@@ -13,7 +13,9 @@ spec:
     - port: main
       path: /metrics
       interval: {{ .Values.serviceMonitor.interval }}
-      # The alerts in deploy/monitoring select nodes by this job label, which would otherwise be the release name.
       relabelings:
+        # The alerts select nodes by this job label, which would otherwise be the release name.
         - {targetLabel: job, replacement: hourglass-{{ .Values.program }}s}
+        # Alerts and panels name a node by this label, which would otherwise be an address that changes with each pod.
+        - {targetLabel: instance, sourceLabels: [__meta_kubernetes_namespace, __meta_kubernetes_pod_name], separator: /}
 {{- end }}

@@ -20,7 +20,7 @@ spec:
     metadata:
       labels: {{- include "hourglass.labels" . | nindent 8 }}
       annotations:
-        checksum/config: {{ include "hourglass.config" . | sha256sum }}
+        checksum/config: {{ include "hourglass.startupChecksum" . }}
         {{- if $keepsJournal }}
         # Exclude the journal from Velero's file-system backups, which read pod annotations and ignore the claim's
         # label.
@@ -97,8 +97,12 @@ spec:
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - name: config
+              {{- if include "hourglass.reloadsReleases" . }}
+              mountPath: /etc/hourglass
+              {{- else }}
               mountPath: /etc/hourglass/{{ $program }}.yaml
               subPath: {{ $program }}.yaml
+              {{- end }}
               readOnly: true
             - name: tmp
               mountPath: /tmp
