@@ -100,6 +100,7 @@ nav:
           - operators/join-an-avs.md
           - operators/run-an-agent.md
           - operators/releases.md
+          - operators/release-policy.md
           - operators/sandbox.md
           - operators/secrets-and-egress.md
           - operators/run-an-aggregator.md

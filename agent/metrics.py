@@ -1,5 +1,6 @@
 """The agent's Prometheus metrics."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence, Sized
 from typing import Protocol
@@ -68,7 +69,7 @@ WAITING_RELEASES = Metric(
     "hourglass_agent_release_awaits_review",
     MetricType.GAUGE,
     f"1 for each release that waits for its delay or approval. A creator has at most {MAX_ANNOUNCEMENTS} at a time.",
-    ("creator", "digest", "state"),
+    ("creator", "project", "digest", "state"),
 )
 RELEASE_PROCESSES = Metric(
     "hourglass_agent_release_processes", MetricType.GAUGE, "Running processes of releases.", ("creator",)
@@ -164,21 +165,27 @@ class MetricSources(Protocol):
 
 def release_families(releases: Releases) -> Iterator[Family]:
     """Yield the metrics of the accepted creators' releases."""
-    states = [
-        (str(creator), digest, state.status)
-        for creator, known in releases.states().items()
-        for digest, state in known.items()
-    ]
-    yield RELEASES.with_samples(Counter((creator, status.value) for creator, _, status in states))
+    states = [(report.announcement, report.state.status) for report in releases.reports()]
+    yield RELEASES.with_samples(Counter((str(release.creator), status.value) for release, status in states))
     yield WAITING_RELEASES.with_samples(
         {
-            (creator, f"0x{digest.hex()}", status.value): 1
-            for creator, digest, status in states
+            (
+                str(release.creator),
+                _project_label(release.project),
+                f"0x{release.digest.hex()}",
+                status.value,
+            ): 1
+            for release, status in states
             if status in WAITING
         }
     )
     processes = releases.process_counts().items()
     yield RELEASE_PROCESSES.with_samples({(str(creator),): count for creator, count in processes})
+
+
+def _project_label(project: str) -> str:
+    """Replace punctuation, with which a creator could put a link or a mention into the operator's chat."""
+    return re.sub(r"[^A-Za-z0-9_-]", "_", project)
 
 
 class AgentMetrics:

@@ -31,7 +31,7 @@ from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
 from agent.proposal_conflicts import EquivocatingAggregator, ProposalConflicts
 from agent.releases.port import Releases
-from agent.releases.reporting import ReleaseRow, release_rows
+from agent.releases.reporting import ReleaseRow, release_routes, release_rows
 from agent.reports import ReportSigner
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import AgentStream
@@ -115,7 +115,7 @@ async def run(
         )
         alert_labels = {"job": "hourglass-agents", "instance": str(identity.operator)}
         async with (
-            serve_status_api(node, exposition, config.api) as port,
+            serve_status_api(node, exposition, config.api, release_routes(node.releases)) as port,
             send_alerts(config.alerts, exposition, alert_labels, node.alert_cause),
         ):
             await wait_for_streams(bus, STREAMS)

@@ -48,6 +48,7 @@ from hourglass.errors import BusError, ChainError, HandlerError, SignerError
 from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
+from hourglass.secrets.redaction import ConfinedText
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
 from messages.types import Attestation, Observation, PhaseRequest, Proposal, ReportRequest, TickCertificate
@@ -172,7 +173,15 @@ class NodeIO:
                 return snapshot
             # After a wait, the state is outdated and must be read again.
             if (turn := lanes.enter(ticket, lanes.record_owner(slot.execution_id, snapshot))) is None:
-                return snapshot
+                return self._check_operator_set(snapshot) or snapshot
+
+    def _check_operator_set(self, snapshot: ChainSnapshot) -> Rejection | None:
+        """Reject a release's phase outside the operator sets to which the operator has bound its creator."""
+        release, operator_set = snapshot.release, snapshot.view.operator_set
+        if release is None or not self.connections.handlers.releases.is_barred(release.creator, operator_set):
+            return None
+        detail = ConfinedText(f"Creator {release.creator} is not accepted in operator set {operator_set}.")
+        return Rejection(Reason.CREATOR_NOT_ACCEPTED, detail, is_about_release=True)
 
     @timed_step("check")
     async def _read_snapshot(

@@ -1480,8 +1480,8 @@ class Reason(Enum):
     CREATOR_NOT_ACCEPTED = (
         "creator_not_accepted", Fault.OPERATOR,
         "This agent does not accept releases of the workflow's creator.",
-        "The workflow names a release, and its creator is not in the agent's `releases.creators`.",
-        "To run this creator's code, add the address to `releases.creators` (docs/operators/releases.md).",
+        "The release's creator is not in the agent's `releases.creators`, or is bound to other operator sets.",
+        "Add the address to `releases.creators`, or the set to its `operator_sets` (docs/operators/releases.md).",
     )
     RELEASE_UNANNOUNCED = (
         "release_unannounced", Fault.AUTHOR,
@@ -1498,13 +1498,13 @@ class Reason(Enum):
     RELEASE_UNAPPROVED = (
         "release_unapproved", Fault.OPERATOR,
         "The release is waiting for the operator's approval.",
-        "The operator approves each of this creator's releases manually.",
+        "The operator approves each of this creator's releases manually, or no baseline covers this release.",
         "Run `hourglass agent review DIGEST`, then `hourglass agent approve` or `hourglass agent reject`.",
     )
     RELEASE_REJECTED = (
         "release_rejected", Fault.AUTHOR,
         "The operator has rejected the release.",
-        "The operator ran `hourglass agent reject`, or the agent cannot read the operator's decision.",
+        "The operator rejected it by command or in the settings, or the agent cannot read the operator's decision.",
         "Ask the operator for the reason, and publish another release or roll back.",
     )
     RELEASE_STARTING = (

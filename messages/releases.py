@@ -4,18 +4,21 @@ An agent publishes these states in the metadata of its bus consumer. Authors rea
 a release. The states are unsigned hints, and never affect what an agent signs.
 
 The metadata has one entry for each creator that the agent accepts. An entry is a JSON object that maps release digests
-to states.
+to states. A creator that the agent accepts only in certain operator sets has a second entry, which lists them.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from itertools import islice
 
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, OperatorSetId
 
 KEY_PREFIX = "hourglass.releases."
+SETS_KEY_PREFIX = "hourglass.release-sets."
+MAX_SETS_BYTES = 32 * 1024
+"""The maximum total size of the entries that list operator sets."""
 MAX_DETAIL_LENGTH = 200
 MAX_METADATA_BYTES = 64 * 1024
 """The maximum total size of the release states in an agent's bus metadata. NATS allows 128 KiB of metadata."""
@@ -104,6 +107,26 @@ def decode_release_state(notes: Mapping[str, str], creator: Address, digest: byt
     except (ValueError, TypeError, KeyError, RecursionError):
         pass
     return ReleaseState(ReleaseStatus.UNKNOWN)
+
+
+def encode_operator_sets(allowed: Mapping[Address, Sequence[str] | None]) -> dict[str, str]:
+    """Encode the operator sets to which creators are bound. Entries beyond `MAX_SETS_BYTES` are omitted."""
+    metadata: dict[str, str] = {}
+    unused = MAX_SETS_BYTES
+    for creator, names in allowed.items():
+        if names is None:
+            continue
+        key, value = SETS_KEY_PREFIX + creator.hex(), ",".join(names) or "none"
+        if len(key) + len(value) <= unused:
+            metadata[key] = value
+            unused -= len(key) + len(value)
+    return metadata
+
+
+def is_creator_barred(notes: Mapping[str, str], creator: Address, operator_set: OperatorSetId) -> bool:
+    """Return True if an agent's metadata binds the creator to other operator sets."""
+    allowed = notes.get(SETS_KEY_PREFIX + creator.hex())
+    return allowed is not None and str(operator_set) not in allowed.split(",")
 
 
 def _full_size(states: Mapping[bytes, ReleaseState]) -> int:

@@ -2,15 +2,21 @@
 limits.
 """
 
+import re
+from typing import Literal
+
 from pydantic import Field, field_validator
 
 from agent.egress.config import EgressConfig
+from agent.releases.acceptance import Listing
 from agent.sandbox.config import SandboxLimits
 from hourglass.errors import ConfigError
 from hourglass.runtime.address_guard import parse_private_host
-from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home
+from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home, normalize_address
 
 MAX_CREATORS = 256
+POLICY_SETTINGS = frozenset({"delay_s", "decisions", "operator_sets"})
+"""The settings of a creator that only the agent's own process reads. Changing them restarts no release."""
 
 
 class CreatorConfig(StrictModel):
@@ -20,7 +26,16 @@ class CreatorConfig(StrictModel):
     """The account that announces the releases and registers their workflows."""
     delay_s: float | None = Field(default=None, ge=0)
     """Seconds for which you can review a release before it is accepted automatically. The delay counts only while the
-    agent is running and has downloaded the release. If unset, each release needs `hourglass agent approve`.
+    agent is running and has downloaded the release. If unset, each release needs an approval or a baseline.
+    """
+    decisions: dict[str, Literal["approved", "baseline", "rejected", "excluded"]] = Field(default={})
+    """Your decision on each release, by its digest in quotes. A `baseline` is approved, and releases with the same
+    permissions and dependencies are then accepted at once. A `rejected` release never runs, and suspends the baselines.
+    An `excluded` release never runs either, but suspends nothing.
+    """
+    operator_sets: tuple[str, ...] | None = None
+    """The operator sets in which the creator's releases may run, each as `AVS/NUMBER`. If unset, they may run in all of
+    the agent's operator sets.
     """
     egress: EgressConfig = EgressConfig()
     """The secrets, private hosts and limits for the releases' `ctx.http` requests."""
@@ -47,6 +62,24 @@ class CreatorConfig(StrictModel):
     messages at a time, and that number again for its ticks. Further messages wait.
     """
 
+    @field_validator("decisions", mode="before")
+    @classmethod
+    def _normalize_digests(cls, decisions: object) -> object:
+        if not isinstance(decisions, dict):
+            return decisions
+        # YAML reads an unquoted digest as a number, in which a missing digit would go unnoticed.
+        if not all(isinstance(key, str) and re.fullmatch("0x[0-9a-fA-F]{64}", key) for key in decisions):
+            raise ValueError("write each digest in quotes, as 0x and 64 hex digits")
+        normalized = {digest.lower(): decision for digest, decision in decisions.items()}
+        if len(normalized) < len(decisions):
+            raise ValueError("a digest is listed twice: keep one entry")
+        return normalized
+
+    @field_validator("operator_sets")
+    @classmethod
+    def _normalize_operator_sets(cls, names: tuple[str, ...] | None) -> tuple[str, ...] | None:
+        return None if names is None else tuple(map(_normalize_operator_set, names))
+
     @field_validator("private_mirrors")
     @classmethod
     def _check_mirrors(cls, hosts: tuple[str, ...]) -> tuple[str, ...]:
@@ -58,6 +91,22 @@ class CreatorConfig(StrictModel):
                 "write each host as HOST or HOST:PORT, without a scheme, path or wildcard"
             ) from None
         return hosts
+
+    @property
+    def listings(self) -> dict[bytes, Listing]:
+        """The `decisions` setting, parsed."""
+        return {bytes.fromhex(digest[2:]): Listing(value) for digest, value in self.decisions.items()}
+
+    def has_same_runtime(self, other: "CreatorConfig") -> bool:
+        """Return True if the entries differ at most in `POLICY_SETTINGS`."""
+        return all(value == getattr(other, name) for name, value in self if name not in POLICY_SETTINGS)
+
+
+def _normalize_operator_set(name: str) -> str:
+    match = re.fullmatch("(0x[0-9a-fA-F]{40})/([0-9]{1,10})", name)
+    if match is None:
+        raise ValueError("write each operator set as the AVS's address, a slash and the set's number")
+    return f"{normalize_address(match[1])}/{int(match[2])}"
 
 
 class ReleasesConfig(StrictModel):

@@ -7,12 +7,15 @@ tidy the folder, so that a rejection waits for neither the RPC endpoint nor file
 import asyncio
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from agent.host.client import HostedRpc
 from agent.other_endpoints import other_chain
 from agent.releases.config import CreatorConfig, ReleasesConfig
+from agent.releases.decision_log import record_decisions
 from agent.releases.following import AnnouncementFollower
 from agent.releases.jobs import Runtime, Sources
+from agent.releases.port import ReleaseReport
 from agent.releases.preparing import Preparer
 from agent.releases.retries import Retries
 from agent.releases.serving import ReleaseCalls
@@ -64,6 +67,16 @@ class CreatorReleases:
         """Return the state of each announced release, latest first."""
         return self._state.states()
 
+    def reports(self) -> list[ReleaseReport]:
+        """Return a report on each announced release, latest first."""
+        return self._state.reports()
+
+    def bundle_file(self, digest: bytes) -> Path | None:
+        """Return the path of an announced release's bundle, or None if the agent does not have the bundle."""
+        installer = self._state.installer
+        is_stored = digest in self._state.announced and installer.has_bundle(digest)
+        return installer.folder.bundle_file(digest) if is_stored else None
+
     async def run(self) -> None:
         """Follow the creator until cancelled, then stop all of the creator's processes."""
         try:
@@ -90,7 +103,7 @@ class CreatorReleases:
             self._state.runtime = runtime
             for job in self._state.jobs:
                 job.is_outdated = True
-        self._state.config, self._state.shared = config, shared
+        self._state.config, self._state.listings, self._state.shared = config, config.listings, shared
         self._state.retries = Retries()
         self._state.wake.set()
 
@@ -108,8 +121,9 @@ class CreatorReleases:
         while True:
             self._state.wake.clear()
             async with self._state.reporting("cannot apply the policy for a creator's releases"):
-                await self._state.read_decisions(self._state.announced)
+                await self._state.read_decisions()
                 self._stop_jobs()
+                record_decisions(self._state)
                 self._state.read_secrets()
                 self._preparer.start_background_jobs()
                 self._advertise()

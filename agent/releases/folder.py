@@ -5,6 +5,7 @@ decisions/<creator>-<digest>                "approved" or "rejected", written by
 latest-decisions/<creator>-<digest>         a second copy, which restoring a backup of `decisions` leaves in place
 <creator>/spare-rejections/<number>         written in advance by the agent, for `reject` on a full disk
 <creator>/records.json                      delays, outcomes and a copy of the rejections, written by the agent
+<creator>/history.jsonl                     one line for each decision of the operator, appended by the agent
 <creator>/bundles/<digest>.tar
 <creator>/installed/<digest>/code/          the only two folders that the release's process can read
 <creator>/installed/<digest>/packages/
@@ -16,7 +17,7 @@ import fcntl
 import json
 import os
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -122,6 +123,17 @@ class CreatorFolder:
         stored = {digest.hex(): asdict(record) for digest, record in records.items()}
         write_atomically(self.path / "records.json", json.dumps(stored, default=str).encode())
 
+    def append_history(self, lines: Sequence[str]) -> None:
+        """Append lines to the history of decisions, durably. Raises OSError."""
+        self.path.mkdir(parents=True, exist_ok=True)
+        with (self.path / "history.jsonl").open("a+b") as file:
+            file.seek(max(file.tell() - 1, 0))
+            # A full disk or a crash can have cut off the last line.
+            separator = "" if file.read(1) in (b"", b"\n") else "\n"
+            file.write((separator + "".join(f"{line}\n" for line in lines)).encode())
+            file.flush()
+            os.fsync(file.fileno())
+
     def _decision_files(self, digest: bytes) -> tuple[Path, Path]:
         name = f"0x{self.creator.hex()}-{digest.hex()}"
         return self.directory / DECISIONS / name, self.directory / LATEST_DECISIONS / name
@@ -222,4 +234,7 @@ def _decode_record(fields: Mapping[str, Any]) -> Record:
         fields.get("is_approved") is True,
         fields.get("needs_no_approval") is True,
         tuple(map(int, fields.get("chains", ()))),
+        str(fields.get("permissions", "")),
+        str(fields.get("decision", "")),
+        int(fields.get("decided_at", 0)),
     )

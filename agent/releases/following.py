@@ -73,7 +73,7 @@ class AnnouncementFollower:
         undecided = {
             digest
             for digest, record in self._state.records.items()
-            if not (record.is_rejected or record.is_approved)
+            if not (record.is_rejected or record.is_approved or digest in self._state.listings)
         }
         withdrawn = sorted(undecided - needed, key=lambda digest: self._state.records[digest].announced_at)
         for digest in withdrawn[: max(len(undecided) - MAX_RECORDS, 0)]:

@@ -3,23 +3,25 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import structlog
 
 from agent.other_chains import OtherChains
 from agent.performers.port import Performer
-from agent.releases.config import ReleasesConfig
+from agent.releases.acceptance import Listing
+from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.creator import CreatorReleases
 from agent.releases.folder import locked_directory
 from agent.releases.jobs import Sources
 from agent.releases.performer import ReleasePerformer
-from agent.releases.port import NoReleases, ReleaseId
+from agent.releases.port import NoReleases, ReleaseId, ReleaseReport
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
 from hourglass.chain.port import Chain
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.secrets.known import KnownSecrets
-from hourglass.workflow.identifiers import Address
-from messages.releases import ReleaseState, encode_release_states
+from hourglass.workflow.identifiers import Address, OperatorSetId
+from messages.releases import ReleaseState, encode_operator_sets, encode_release_states
 from messages.subjects import NO_DEFINITION, SERVES_METADATA_KEY
 
 ChangedSettings = Callable[[], ReleasesConfig | None]
@@ -91,6 +93,21 @@ class ReleaseManager:
         else:
             creator.calls.require_loaded(release.digest, definition_hash)
 
+    def is_barred(self, creator: Address, operator_set: OperatorSetId) -> bool:
+        """Return True if the operator accepts the creator only in other operator sets."""
+        releases = self._creators.get(creator)
+        allowed = None if releases is None else releases.config.operator_sets
+        return allowed is not None and str(operator_set) not in allowed
+
+    def reports(self) -> list[ReleaseReport]:
+        """Return a report on each announced release. Each creator's latest release comes first."""
+        return [report for creator in self._creators.values() for report in creator.reports()]
+
+    def bundle_file(self, release: ReleaseId) -> Path | None:
+        """Return the path of an announced release's bundle, or None if the agent does not have the bundle."""
+        creator = self._creators.get(release.creator)
+        return None if creator is None else creator.bundle_file(release.digest)
+
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
         """Return the states of each accepted creator's announced releases, latest first."""
         return {address: creator.states() for address, creator in self._creators.items()}
@@ -108,6 +125,9 @@ class ReleaseManager:
             self._advertised = advertised
             # Without this key, authors would assume an agent of an earlier version, which may serve any workflow.
             self._metadata = {SERVES_METADATA_KEY: NO_DEFINITION} | encode_release_states(advertised)
+            self._metadata |= encode_operator_sets(
+                {address: creator.config.operator_sets for address, creator in self._creators.items()}
+            )
         return self._metadata
 
     async def configure(self, config: ReleasesConfig) -> None:
@@ -117,7 +137,7 @@ class ReleaseManager:
         runtimes = {
             address: self._sources.runtime(creator)
             for address, creator in accepted.items()
-            if address not in self._creators or self._creators[address].config != creator
+            if address not in self._creators or not self._creators[address].config.has_same_runtime(creator)
         }
         self._config = config.model_copy(update={"directory": self._config.directory})
         try:
@@ -139,6 +159,7 @@ class ReleaseManager:
                     creator, self._config, self._sources, runtimes[address]
                 )
                 self._followers[address] = self._tasks.create_task(self._creators[address].run())
+        self._advertised = None
         if removed:
             await asyncio.wait(removed.values())
 
@@ -164,9 +185,23 @@ class ReleaseManager:
                     log.exception("the changed settings could not be applied; the earlier ones stay in use")
 
     async def _apply_change(self, config: ReleasesConfig) -> None:
-        """Apply the setting. Removed creators stop even if another creator's entry cannot be used."""
-        accepted = {Address.parse(creator.address) for creator in config.creators}
-        kept = tuple(entry for entry in self._config.creators if Address.parse(entry.address) in accepted)
-        if len(kept) < len(self._config.creators):
+        """Apply the setting. Removals of creators and rejections apply even if a creator's entry cannot be used."""
+        changed = {creator.address: creator for creator in config.creators}
+        kept = tuple(
+            _add_rejections(entry, changed[entry.address])
+            for entry in self._config.creators
+            if entry.address in changed
+        )
+        if kept != self._config.creators:
             await self.configure(self._config.model_copy(update={"creators": kept}))
         await self.configure(config)
+
+
+def _add_rejections(entry: CreatorConfig, changed: CreatorConfig) -> CreatorConfig:
+    """Add the new rejections. None is added as `excluded`, which could resume a baseline that `changed` removes."""
+    rejections = {
+        digest: Listing.REJECTED.value
+        for digest, value in changed.decisions.items()
+        if Listing(value).is_rejection and value != entry.decisions.get(digest)
+    }
+    return entry.model_copy(update={"decisions": entry.decisions | rejections})

@@ -7,8 +7,10 @@ The delay is the operator's time for review. It counts only the time in which a 
 held the bundle, because only then is the operator alerted and able to read the code.
 """
 
+import hashlib
+import json
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from enum import Enum
 
 from hourglass.reasons import Reason
@@ -31,6 +33,7 @@ MAX_STEP_S = 300
 """Limits how much review time one chain read can add: this many seconds plus the poll interval. A longer gap between
 reads means that the agent was suspended or that its endpoint lagged.
 """
+CODE_FIELDS = ("workflows", "format")
 WAITING = frozenset({ReleaseStatus.WAITING_FOR_DELAY, ReleaseStatus.WAITING_FOR_APPROVAL})
 
 
@@ -78,11 +81,17 @@ class Record:
     is_approved: bool = False
     """True if the operator approved the release. An approval outlasts a withdrawal, so the record must too."""
     needs_no_approval: bool = False
-    """True if the release has run since it was announced, while its creator had a `delay_s`. It then stays accepted if
-    the operator removes that setting.
+    """True if the release has run since it was announced, while a `delay_s` or a baseline applied to it. It then stays
+    accepted if the operator removes that setting.
     """
     chains: tuple[int, ...] = ()
     """The IDs of the chains that the release declares."""
+    permissions: str = ""
+    """A hash of the release's permissions and dependencies. Empty until the release has been downloaded."""
+    decision: str = ""
+    """The decision that the agent last logged, and its source. It is for display, and accepts nothing."""
+    decided_at: int = 0
+    """The Unix time at which `decision` last changed."""
 
 
 def observe(record: Record | None, announced_at: int) -> Record:
@@ -106,7 +115,14 @@ def downloaded(record: Record, manifest: Manifest) -> Record:
         secrets=manifest.secrets,
         hosts=manifest.hosts if manifest.secrets else (),
         chains=manifest.chains,
+        permissions=_hash_permissions(manifest),
     )
+
+
+def _hash_permissions(manifest: Manifest) -> str:
+    """Hash all fields that do not describe the bundle's own code, so that a future permission is covered too."""
+    fields = {name: value for name, value in asdict(manifest).items() if value and name not in CODE_FIELDS}
+    return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()
 
 
 def missing_chains(record: Record, available: Collection[int]) -> tuple[int, ...]:

@@ -1,15 +1,18 @@
 """The interface through which the rest of the agent reaches released code."""
 
 from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from agent.other_chains import OtherChains
 from agent.performers.port import Performer
 from hourglass.chain.port import Chain
+from hourglass.chain.releases import Announcement
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.releases import ReleaseState
 
 
@@ -18,6 +21,19 @@ class ReleaseId(NamedTuple):
 
     creator: Address
     digest: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseReport:
+    """What an operator sees of an announced release."""
+
+    announcement: Announcement
+    state: ReleaseState
+    previous: Announcement | None
+    """The earlier release with which a review compares this release."""
+    decision: str
+    """The decision that the agent last logged, as in `Record.decision`."""
+    decided_at: int
 
 
 class Releases(Protocol):
@@ -54,8 +70,16 @@ class Releases(Protocol):
         """Raise HandlerError unless the release is accepted now, has loaded, and compiled to the definition."""
         ...
 
-    def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
-        """Return the states of each accepted creator's announced releases, latest first."""
+    def is_barred(self, creator: Address, operator_set: OperatorSetId) -> bool:
+        """Return True if the operator accepts the creator only in other operator sets."""
+        ...
+
+    def reports(self) -> list[ReleaseReport]:
+        """Return a report on each announced release. Each creator's latest release comes first."""
+        ...
+
+    def bundle_file(self, release: ReleaseId) -> Path | None:
+        """Return the path of an announced release's bundle, or None if the agent does not have the bundle."""
         ...
 
     def process_counts(self) -> Mapping[Address, int]:
@@ -94,9 +118,17 @@ class NoReleases:
         """Raise HandlerError(CREATOR_NOT_ACCEPTED)."""
         self.performer(release)
 
-    def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
-        """Return no states."""
-        return {}
+    def is_barred(self, creator: Address, operator_set: OperatorSetId) -> bool:
+        """Return False, because no creator is bound to operator sets."""
+        return False
+
+    def reports(self) -> list[ReleaseReport]:
+        """Return no reports."""
+        return []
+
+    def bundle_file(self, release: ReleaseId) -> Path | None:
+        """Return no bundle."""
+        return None
 
     def process_counts(self) -> Mapping[Address, int]:
         """Return no counts."""

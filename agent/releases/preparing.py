@@ -48,6 +48,7 @@ class Preparer:
                 if (
                     self._state.is_stale(digest)
                     or record.failure is not None
+                    or not record.permissions  # stored by version 0.6.0
                     or digest in self._state.unchecked
                 ):
                     self.start_job(digest, runs_code=True)
@@ -90,7 +91,7 @@ class Preparer:
                 job.code = code
                 is_accepted = self._state.records[job.digest].is_accepted or self._state.is_allowed(job)
                 self._state.update(job.digest, has_loaded=True, is_accepted=is_accepted, failure=None)
-                if self._state.config.delay_s is not None and self._state.is_allowed(job):
+                if self._state.acceptance.delay_for(job.digest) is not None and self._state.is_allowed(job):
                     self._state.update(job.digest, needs_no_approval=True)
                 self._state.update(
                     job.digest, definitions=tuple(sorted(map(bytes.hex, code.definition_hashes)))

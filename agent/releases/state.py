@@ -8,11 +8,13 @@ from dataclasses import replace
 import structlog
 
 from agent.releases import policy
+from agent.releases.acceptance import Acceptance
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder
 from agent.releases.installer import Installer
 from agent.releases.jobs import Job, Runtime, Sources
 from agent.releases.policy import Decision, Record
+from agent.releases.port import ReleaseReport
 from agent.releases.retries import Retries
 from hourglass.chain.releases import Announcement
 from hourglass.errors import HourglassError
@@ -36,6 +38,7 @@ class CreatorState:
     ) -> None:
         self.address = Address.parse(config.address)
         self.config, self.shared, self.sources, self.runtime = config, shared, sources, runtime
+        self.listings = config.listings
         self.installer = Installer(CreatorFolder(shared.directory, self.address))
         self.log = log.bind(creator=config.address)
         self.wake = asyncio.Event()
@@ -47,6 +50,8 @@ class CreatorState:
         """The block time at which the announcements were last updated."""
         self.records: dict[bytes, Record] = {}
         self.decisions: dict[bytes, Decision | None] = {}
+        """The decisions of the operator's commands. `listings` has those in the settings."""
+        self.unsaved_history: list[str] = []
         self.missing_secrets: dict[bytes, tuple[str, ...]] = {}
         self.jobs: list[Job] = []
         self.retries = Retries()
@@ -61,12 +66,36 @@ class CreatorState:
         """The secrets that the creator's code may have seen."""
         return self.runtime.known_secrets
 
+    @property
+    def acceptance(self) -> Acceptance:
+        """The operator's policy, applied to the current records and decisions."""
+        return Acceptance(self.config.delay_s, self.listings, self.records, self.decisions)
+
+    def reports(self) -> list[ReleaseReport]:
+        """Return a report on each announced release, latest first."""
+        projects = {digest: announcement.project for digest, announcement in reversed(self.announced.items())}
+        previous = self.acceptance.previous_releases(projects)
+        return [
+            ReleaseReport(
+                announcement,
+                self.state_of(digest),
+                self.announced[previous[digest]] if digest in previous else None,
+                self.records[digest].decision,
+                self.records[digest].decided_at,
+            )
+            for digest, announcement in self.announced.items()
+        ]
+
     def states(self) -> dict[bytes, ReleaseState]:
         """Return the state of each announced release, latest first."""
         return {digest: self.state_of(digest) for digest in self.announced}
 
-    async def read_decisions(self, digests: Collection[bytes]) -> None:
-        """Read the operator's decisions on these releases, and copy them to the records."""
+    async def read_decisions(self, announced: Collection[bytes] = ()) -> None:
+        """Read the decisions on all known releases and on newly `announced` ones, and copy them to the records.
+
+        Withdrawn releases are included, because their rejection suspends the baselines too.
+        """
+        digests = {*self.records, *announced}
         rejected = {
             digest for digest in digests if digest in self.records and self.records[digest].is_rejected
         }
@@ -95,7 +124,7 @@ class CreatorState:
 
     def hold(self, digest: bytes) -> ReleaseState | None:
         """Return the release's state if it is rejected or waiting for review, or None if it is accepted."""
-        return policy.hold(self.records[digest], self.decisions[digest], self.config.delay_s, self.now)
+        return self.acceptance.hold(digest, self.now)
 
     def state_of(self, digest: bytes) -> ReleaseState:
         """Return the state of an announced release."""
@@ -121,7 +150,7 @@ class CreatorState:
 
     def is_readable(self, digest: bytes) -> bool:
         """Return True if the operator can review the release's bundle."""
-        return self.records[digest].secrets is not None and self.installer.has_bundle(digest)
+        return bool(self.records[digest].permissions) and self.installer.has_bundle(digest)
 
     def is_preparing(self, digest: bytes) -> bool:
         """Return True if a job may be writing the release's files. Jobs that are being stopped count too."""

@@ -77,6 +77,11 @@ class FolderKeeper:
         return {digest for digest in loaded if self._state.hold(digest) is None}
 
     async def _save_records(self) -> None:
-        if _coarse(records := dict(self._state.records)) != _coarse(self._saved):
+        records = dict(self._state.records)
+        # The history goes first, so that a crash can repeat a line, but cannot lose one.
+        if lines := self._state.unsaved_history[:]:
+            await self._state.installer.in_thread(self._state.installer.folder.append_history, lines)
+            del self._state.unsaved_history[: len(lines)]
+        if _coarse(records) != _coarse(self._saved):
             await self._state.installer.in_thread(self._state.installer.folder.write_records, records)
             self._saved = records

@@ -36,8 +36,8 @@ groups:
           hourglass_agent_release_awaits_review > 0
         labels: {severity: warning}
         annotations:
-          summary: "Release {{ $labels.digest }} of {{ $labels.creator }} awaits review on {{ $labels.instance }}."
-          description: "Run `hourglass agent review {{ $labels.digest }}` to see its diff and new permissions, then approve or reject it. With a delay, a release that you do not reject is accepted."
+          summary: "Release {{ $labels.digest }} (project {{ $labels.project }} of {{ $labels.creator }}) awaits review on {{ $labels.instance }}."
+          description: "Run `hourglass agent review {{ $labels.digest }}` to see its diff and new permissions, with `--url` from another machine. Then approve or reject it. With a delay, a release that you do not reject is accepted."
 
       - alert: HourglassReleaseFails
         expr: >-

@@ -53,9 +53,9 @@ tests:
     input_series:
       - series: hourglass_agent_releases{instance="agent-1", creator="0x01", state="waiting_for_delay"}
         values: "2x20"
-      - series: hourglass_agent_release_awaits_review{instance="agent-1", creator="0x01", digest="0xaa", state="waiting_for_delay"}
+      - series: hourglass_agent_release_awaits_review{instance="agent-1", creator="0x01", project="prices", digest="0xaa", state="waiting_for_delay"}
         values: "1x20"
-      - series: hourglass_agent_release_awaits_review{instance="agent-1", creator="0x01", digest="0xbb", state="waiting_for_delay"}
+      - series: hourglass_agent_release_awaits_review{instance="agent-1", creator="0x01", project="vault", digest="0xbb", state="waiting_for_delay"}
         values: "1x20"
       - series: hourglass_agent_releases{instance="agent-1", creator="0x01", state="ready"}
         values: "3x20"
@@ -65,14 +65,14 @@ tests:
       - eval_time: 2m
         alertname: HourglassReleaseWaits
         exp_alerts:
-          - exp_labels: {severity: warning, instance: agent-1, creator: "0x01", digest: "0xaa", state: waiting_for_delay}
+          - exp_labels: {severity: warning, instance: agent-1, creator: "0x01", project: prices, digest: "0xaa", state: waiting_for_delay}
             exp_annotations:
-              summary: "Release 0xaa of 0x01 awaits review on agent-1."
-              description: "Run `hourglass agent review 0xaa` to see its diff and new permissions, then approve or reject it. With a delay, a release that you do not reject is accepted."
-          - exp_labels: {severity: warning, instance: agent-1, creator: "0x01", digest: "0xbb", state: waiting_for_delay}
+              summary: "Release 0xaa (project prices of 0x01) awaits review on agent-1."
+              description: "Run `hourglass agent review 0xaa` to see its diff and new permissions, with `--url` from another machine. Then approve or reject it. With a delay, a release that you do not reject is accepted."
+          - exp_labels: {severity: warning, instance: agent-1, creator: "0x01", project: vault, digest: "0xbb", state: waiting_for_delay}
             exp_annotations:
-              summary: "Release 0xbb of 0x01 awaits review on agent-1."
-              description: "Run `hourglass agent review 0xbb` to see its diff and new permissions, then approve or reject it. With a delay, a release that you do not reject is accepted."
+              summary: "Release 0xbb (project vault of 0x01) awaits review on agent-1."
+              description: "Run `hourglass agent review 0xbb` to see its diff and new permissions, with `--url` from another machine. Then approve or reject it. With a delay, a release that you do not reject is accepted."
       - {eval_time: 2m, alertname: HourglassReleaseFails, exp_alerts: []}
       - eval_time: 10m
         alertname: HourglassReleaseFails

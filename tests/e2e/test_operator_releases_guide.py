@@ -136,3 +136,8 @@ async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) ->
         assert [row["state"] for row in status["releases"]] == ["ready", "rejected"]
         metrics = await asyncio.to_thread(fetch, Request(f"{api}/metrics"), 10, 10)
         assert f'hourglass_agent_releases{{creator="{payer.address}",state="rejected"}} 1' in metrics.decode()
+
+        assert "+    return b'second'" in await run(f"hourglass agent review 0x… --url {api}", second)
+        # This block binds the creator to another AVS's operator set.
+        apply(folder, blocks("docs/operators/release-policy.md", "yaml")[0])
+        await refused(await execute(first), {"reviewer": "creator_not_accepted"})

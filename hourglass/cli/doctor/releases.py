@@ -35,7 +35,7 @@ async def check_releases(resources: NodeResources) -> AsyncIterator[CheckResult]
         f"Accepted creators: {len(settings.releases.creators)}. Announced releases: {len(known)}.",
         about="contract",
     )
-    for result in _check_states(known):
+    for result in (*_check_operator_sets(settings, settings.releases), *_check_states(known)):
         yield result
     store = NatsStore(resources.bus.get())
     for creator in settings.releases.creators:
@@ -81,6 +81,17 @@ def _check_directory(setting: ReleasesConfig) -> CheckResult:
             about="directory",
         )
     return passes(f"{directory} is writable, with {free_mib:,} MiB free.", about="directory")
+
+
+def _check_operator_sets(settings: AgentConfig, setting: ReleasesConfig) -> Iterator[CheckResult]:
+    served = [f"{operator_set.avs}/{operator_set.number}" for operator_set in settings.operator_sets]
+    for creator in setting.creators:
+        if unknown := [name for name in creator.operator_sets or () if name not in served]:
+            yield warns(
+                f"The creator is bound to {', '.join(unknown)}, which this agent does not serve.",
+                advice=f"Correct the creator's `operator_sets`. The agent serves {', '.join(served)}.",
+                about=f"operator sets of {creator.address}",
+            )
 
 
 def _check_states(known: Sequence[KnownRelease]) -> Iterator[CheckResult]:

@@ -3,15 +3,18 @@
 import asyncio
 import json
 import re
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
 import typer
 
 from agent.config import AgentConfig
 from agent.releases.folder import DISK_FULL, CreatorFolder
 from agent.releases.policy import WAITING, Decision
+from agent.releases.port import ReleaseReport
 from hourglass.chain.client import EvmChain
+from hourglass.chain.releases import Announcement
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
@@ -24,6 +27,7 @@ from hourglass.cli.nodes.release_review import (
     read_releases,
     releases_setting,
 )
+from hourglass.cli.nodes.remote_releases import RemoteAgent
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.releases.bundle import Bundle, parse_digest
@@ -33,9 +37,11 @@ from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
+Report = TypeVar("Report", bound=ReleaseReport)
+
 MAX_LISTED_DEPENDENCIES = 3
 """The table counts further dependencies, so that hosts and secrets stand out. `agent review` lists them all."""
-BASELINE_TIMEOUT_S = 10.0
+PREVIOUS_TIMEOUT_S = 10.0
 """Seconds allowed for downloading the previous release, against which `review` compares.
 
 If the download times out, the review continues without the previous release.
@@ -51,17 +57,26 @@ DigestArgument = Annotated[
 CreatorOption = Annotated[
     str | None, typer.Option("--creator", help="The creator's address, if several have announced the digest.")
 ]
+UrlOption = Annotated[
+    str | None,
+    typer.Option(
+        "--url",
+        help="Read from a running agent's status API (`api`) instead of the settings file. Works on any machine.",
+    ),
+]
 
 
-async def releases(config: ConfigFile = None, output: Output = Format.table) -> None:
+async def releases(config: ConfigFile = None, output: Output = Format.table, url: UrlOption = None) -> None:
     """List the accepted creators' releases with their state, and the new permissions of those that await review.
 
-    The agent need not be running. The states `ready` and `failed` show what the agent last recorded. This command
-    downloads nothing, so it shows new permissions only after the agent has downloaded the bundle.
+    Without --url, the agent need not be running, and the states `ready` and `failed` show what it last recorded. New
+    permissions appear only after the agent has downloaded the bundle.
     """
-    settings = _load(config)
     with show_progress("Reading the releases"):
-        rows = [_row(release) for release in await _read(settings)]
+        if url is None:
+            rows = [_local_row(release) for release in await _read(_load(config))]
+        else:
+            rows = await asyncio.to_thread(_remote_rows, RemoteAgent(url))
     if output is Format.table:
         rows = [_for_table(row) for row in rows]
     print_rows(output, "Releases" if rows else "The accepted creators have announced no release.", rows)
@@ -72,12 +87,17 @@ async def review(
     config: ConfigFile = None,
     creator: CreatorOption = None,
     output: Output = Format.table,
+    url: UrlOption = None,
 ) -> None:
     """Show a release's diff and new permissions, compared with the project's previous accepted release.
 
     Nothing is installed or executed.
     """
-    release, old, new = await _compare(_load(config), digest, creator)
+    release: ReleaseReport
+    if url is None:
+        release, old, new = await _compare(_load(config), digest, creator)
+    else:
+        release, old, new = await asyncio.to_thread(_compare_remotely, RemoteAgent(url), digest, creator)
     diff = diff_bundles(old, new)
     if output is Format.json:
         fields = {
@@ -95,12 +115,17 @@ async def review(
 async def approve(
     digest: DigestArgument, config: ConfigFile = None, creator: CreatorOption = None, yes: YesOption = False
 ) -> None:
-    """Accept a release now, without waiting for its delay. This also reverses a rejection.
+    """Accept a release now, without waiting for its delay. This also reverses `hourglass agent reject`.
 
     A running agent installs the release within `releases.poll_interval_s`.
     """
     parse_digest(digest)  # An author can make two bundles share a short prefix.
     release, old, new = await _compare(_load(config), digest, creator)
+    if (listing := release.creator.listings.get(new.digest)) is not None and listing.is_rejection:
+        raise invalid_config_error(
+            f"The creator's `decisions` setting lists 0x{new.digest.hex()} as {listing.value}, which overrides this "
+            "command. Change that entry first."
+        )
     typer.echo(f"{diff_bundles(old, new).summary()}\n\n{_verdict(release, old, new)}")
     require_consent("Run this release?", yes)
     _decide(release.folder, new.digest, Decision.APPROVED)
@@ -155,55 +180,77 @@ async def _compare(
     Returns the release, the bundle of the previous accepted release (None if unavailable), and the release's own
     bundle.
     """
-    address = None if creator is None else parse_address_argument(creator)
-    is_prefix = re.fullmatch(r"0x[0-9a-fA-F]{8,63}", digest) is not None
-    wanted = digest[2:].lower() if is_prefix else parse_digest(digest).hex()
+    wanted = _parse_prefix(digest)
     with show_progress("Reading the release"):
-        found = [
-            release
-            for release in await _read(settings)
-            if release.announcement.digest.hex().startswith(wanted)
-            and address in (None, release.announcement.creator)
-        ]
-        if not found:
-            raise invalid_config_error(
-                f"No accepted creator has announced 0x{wanted}. `hourglass agent releases` lists the releases."
-            )
-        if len({release.announcement.digest for release in found}) > 1:
-            raise invalid_config_error(f"Several releases begin with 0x{wanted}: write the whole digest.")
-        if len(found) > 1:
-            names = " and ".join(release.creator.address for release in found)
-            raise invalid_config_error(f"{names} have announced this digest: choose one with --creator.")
+        release = _select(await _read(settings), wanted, creator)
         async with Bundles.open(settings) as bundles:
-            return found[0], *await _bundles(found[0], bundles)
+            return release, *await _bundles(release, bundles)
+
+
+def _compare_remotely(
+    agent: RemoteAgent, digest: str, creator: str | None
+) -> tuple[ReleaseReport, Bundle | None, Bundle]:
+    wanted = _parse_prefix(digest)
+    release = _select(agent.releases(), wanted, creator)
+    return release, agent.bundle_if_available(release.previous), agent.bundle(release.announcement)
+
+
+def _parse_prefix(digest: str) -> str:
+    is_prefix = re.fullmatch(r"0x[0-9a-fA-F]{8,63}", digest) is not None
+    return digest[2:].lower() if is_prefix else parse_digest(digest).hex()
+
+
+def _select(known: Sequence[Report], prefix: str, creator: str | None) -> Report:
+    """Return the only release whose digest begins with these hex digits. Raises ConfigError."""
+    address = None if creator is None else parse_address_argument(creator)
+    found = [
+        release
+        for release in known
+        if release.announcement.digest.hex().startswith(prefix)
+        and address in (None, release.announcement.creator)
+    ]
+    if not found:
+        raise invalid_config_error(
+            f"No accepted creator has announced 0x{prefix}. `hourglass agent releases` lists the releases."
+        )
+    if len({release.announcement.digest for release in found}) > 1:
+        raise invalid_config_error(f"Several releases begin with 0x{prefix}: write the whole digest.")
+    if len(found) > 1:
+        names = " and ".join(str(release.announcement.creator) for release in found)
+        raise invalid_config_error(f"{names} have announced this digest: choose one with --creator.")
+    return found[0]
 
 
 async def _bundles(release: KnownRelease, bundles: Bundles) -> tuple[Bundle | None, Bundle]:
     new = await bundles.get(release, release.announcement)
     try:
-        async with asyncio.timeout(BASELINE_TIMEOUT_S):
-            return None if release.baseline is None else await bundles.get(release, release.baseline), new
+        async with asyncio.timeout(PREVIOUS_TIMEOUT_S):
+            return None if release.previous is None else await bundles.get(release, release.previous), new
     except (HourglassError, TimeoutError):
         return None, new  # everything is then shown as new
 
 
-def _verdict(release: KnownRelease, old: Bundle | None, new: Bundle) -> str:
-    added = new_permissions(old, new)
+def _verdict(release: ReleaseReport, old: Bundle | None, new: Bundle) -> str:
+    added, cause = new_permissions(old, new), release.state.detail if release.state.status in WAITING else ""
     return "\n".join(
         (
             f"Release 0x{new.digest.hex()}",
-            f"Project {escaped(release.announcement.project)} of {release.creator.address}",
+            f"Project {escaped(release.announcement.project)} of {release.announcement.creator}",
             f"Compared with 0x{old.digest.hex()}"
             if old
             else "No earlier accepted release is available, so everything is shown as new.",
             f"NEW PERMISSIONS: {', '.join(added)}" if added else "No new hosts, secrets or dependencies.",
-            *(f"Secret {name} is missing. {cause}" for name, cause in release.secret_problems.items()),
-            *(
-                f"Chain {chain_id} has no endpoint. Add it to `chains`."
-                for chain_id in release.missing_chains
-            ),
+            *([f"Waiting: {escaped(cause)}"] if cause else []),
+            *(_missing_settings(release) if isinstance(release, KnownRelease) else []),
         )
     )
+
+
+def _missing_settings(release: KnownRelease) -> list[str]:
+    return [
+        *(f"Secret {name} is missing. {cause}" for name, cause in release.secret_problems.items()),
+        *(f"Chain {chain_id} has no endpoint. Add it to `chains`." for chain_id in release.missing_chains),
+    ]
 
 
 def _decide(folder: CreatorFolder, digest: bytes, decision: Decision) -> None:
@@ -222,26 +269,36 @@ def _decide(folder: CreatorFolder, digest: bytes, decision: Decision) -> None:
         ) from error
 
 
-def _identity(release: KnownRelease) -> dict[str, Any]:
+def _identity(release: ReleaseReport) -> dict[str, Any]:
     return {
-        "creator": release.creator.address,
+        "creator": str(release.announcement.creator),
         "project": release.announcement.project,
         "digest": f"0x{release.announcement.digest.hex()}",
         "announced_at": release.announcement.announced_at,
         "state": release.state.status.value,
         "until": release.state.until,
         "detail": release.state.detail,
+        "decision": release.decision or None,
+        "decided_at": release.decided_at if release.decision else None,
     }
 
 
-def _row(release: KnownRelease) -> dict[str, Any]:
-    """Return the table row for a release. Only local files are read, so that a slow download cannot delay the list."""
-    row, read = _identity(release) | {"new_permissions": None}, release.folder.read_bundle
+def _local_row(release: KnownRelease) -> dict[str, Any]:
+    """Return the row for a release. Only local files are read, so that a slow download cannot delay the list."""
+    return _row(release, lambda announcement: release.folder.read_bundle(announcement.digest))
+
+
+def _remote_rows(agent: RemoteAgent) -> list[dict[str, Any]]:
+    return [_row(release, agent.bundle_if_available) for release in agent.releases()]
+
+
+def _row(release: ReleaseReport, read: Callable[[Announcement], Bundle | None]) -> dict[str, Any]:
+    row = _identity(release) | {"new_permissions": None}
     if release.state.status in WAITING:
-        if (new := read(release.announcement.digest)) is None:
+        if (new := read(release.announcement)) is None:
             row["detail"] = row["detail"] or "The agent has not downloaded the bundle yet."
         else:
-            old = None if release.baseline is None else read(release.baseline.digest)
+            old = None if release.previous is None else read(release.previous)
             row["new_permissions"] = new_permissions(old, new)
     return row
 

@@ -8,8 +8,10 @@ from agent.config import AgentConfig
 from agent.egress.egress import Egress
 from agent.egress.gateway import Gateway
 from agent.releases import policy
+from agent.releases.acceptance import Acceptance
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder
+from agent.releases.port import ReleaseReport
 from agent.releases.runtime import Downloader
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
@@ -21,31 +23,21 @@ from hourglass.releases.bundle import Bundle, open_bundle
 from hourglass.releases.manifest import Manifest
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
-from messages.releases import ReleaseState
 
 
 @dataclass(frozen=True, slots=True)
-class KnownRelease:
-    """An announced release of an accepted creator."""
+class KnownRelease(ReleaseReport):
+    """An announced release of an accepted creator.
 
-    announcement: Announcement
+    Its state combines the settings, the operator's approval or rejection, and the outcome that the agent last recorded.
+    """
+
     creator: CreatorConfig
     folder: CreatorFolder
-    state: ReleaseState
-    """The release's current state for this operator.
-
-    The state combines the settings, the operator's approval or rejection, and the outcome that the agent last recorded.
-    """
     secret_problems: dict[str, str]
     """Explains why any of the release's declared secrets cannot be used.
 
     Empty until the agent has downloaded the release's bundle.
-    """
-    baseline: Announcement | None
-    """The earlier release of the same project against which this release is compared.
-
-    This is the latest earlier release that is still accepted. The operator must have approved it, or the agent must
-    have run it.
     """
     missing_chains: tuple[int, ...] = ()
     """The declared chains for which the operator has no endpoint. Empty until the agent has downloaded the bundle."""
@@ -83,21 +75,33 @@ def _evaluate(
     chain_ids: frozenset[int],
 ) -> list[KnownRelease]:
     records, known = folder.read_records(), []
-    accepted: dict[str, Announcement] = {}
     for announcement in announcements:
-        record = policy.observe(records.get(announcement.digest), announcement.announced_at)
-        decision = folder.read_decision(announcement.digest, record.is_rejected)
-        hold = policy.hold(record, decision, creator.delay_s, now)
+        digest = announcement.digest
+        records[digest] = policy.observe(records.get(digest), announcement.announced_at)
+    commands = {
+        digest: folder.read_decision(digest, record.is_rejected) for digest, record in records.items()
+    }
+    acceptance = Acceptance(creator.delay_s, creator.listings, records, commands)
+    announced = {announcement.digest: announcement for announcement in announcements}
+    previous = acceptance.previous_releases({digest: each.project for digest, each in announced.items()})
+    for digest, announcement in announced.items():
+        record, hold = records[digest], acceptance.hold(digest, now)
         problems = Egress(record.hosts, record.secrets or (), gateway).secret_problems()
         missing = policy.missing_chains(record, chain_ids)
         state = hold or policy.accepted_state(record, problems, is_installing=False, missing_chains=missing)
         known.append(
             KnownRelease(
-                announcement, creator, folder, state, problems, accepted.get(announcement.project), missing
+                announcement,
+                state,
+                announced[previous[digest]] if digest in previous else None,
+                record.decision,
+                record.decided_at,
+                creator,
+                folder,
+                problems,
+                missing,
             )
         )
-        if hold is None and (decision is policy.Decision.APPROVED or record.has_loaded):
-            accepted[announcement.project] = announcement
     return known
 
 

@@ -108,9 +108,10 @@ RULES = (
         MetricSeries("hourglass_agent_release_awaits_review") > 0,
         0,
         AlertSeverity.WARNING,
-        "Release {{ $labels.digest }} of {{ $labels.creator }} awaits review on {{ $labels.instance }}.",
-        "Run `hourglass agent review {{ $labels.digest }}` to see its diff and new permissions, then approve or "
-        "reject it. With a delay, a release that you do not reject is accepted.",
+        "Release {{ $labels.digest }} (project {{ $labels.project }} of {{ $labels.creator }}) awaits review on "
+        "{{ $labels.instance }}.",
+        "Run `hourglass agent review {{ $labels.digest }}` to see its diff and new permissions, with `--url` from "
+        "another machine. Then approve or reject it. With a delay, a release that you do not reject is accepted.",
         max_alerts=10,
     ),
     Rule(

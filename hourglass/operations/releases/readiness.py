@@ -19,7 +19,7 @@ from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.review.network_checks import operator_sets_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId
-from messages.releases import ReleaseState, ReleaseStatus, decode_release_state
+from messages.releases import ReleaseState, ReleaseStatus, decode_release_state, is_creator_barred
 from messages.subjects import PHASES, agent_consumer_name
 
 AgentNotes = Mapping[Address, Mapping[str, str] | None]
@@ -90,6 +90,8 @@ class Readiness:
     quorums: tuple[Quorum, ...]
     states: Mapping[Address, ReleaseState | None]
     """Maps each operator to the release's state on its agent. The value is None if the agent is offline."""
+    barred: frozenset[tuple[Address, OperatorSetId]] = frozenset()
+    """Each operator with each of the quorums' operator sets in which that operator does not accept the creator."""
 
     @classmethod
     def of(
@@ -102,30 +104,49 @@ class Readiness:
             else decode_release_state(entry, creator, digest)
             for operator in operators_of(quorums)
         }
-        return cls(quorums, states)
+        barred = frozenset(
+            (operator, quorum.operator_set)
+            for quorum in quorums
+            for operator in quorum.operators
+            if is_creator_barred(notes[operator] or {}, creator, quorum.operator_set)
+        )
+        members = {quorum.operator_set: set(quorum.operators) for quorum in quorums}
+        for operator in states:
+            sets = [operator_set for operator_set, operators in members.items() if operator in operators]
+            if all((operator, operator_set) in barred for operator_set in sets):
+                states[operator] = _barred_state(sets[0])
+        return cls(quorums, states, barred)
 
     @property
     def ready(self) -> list[Address]:
         """The operators that serve the release."""
         return [operator for operator, state in self.states.items() if state is not None and state.is_ready]
 
+    def ready_in(self, quorum: Quorum) -> list[Address]:
+        """Return the operators that serve the release in the quorum's operator set."""
+        return [operator for operator in self.ready if (operator, quorum.operator_set) not in self.barred]
+
     @property
     def has_quorum(self) -> bool:
         """True if the ready operators meet the threshold of every phase."""
-        return bool(self.quorums) and all(quorum.is_met_by(self.ready) for quorum in self.quorums)
+        return bool(self.quorums) and all(quorum.is_met_by(self.ready_in(quorum)) for quorum in self.quorums)
 
     def stake_text(self) -> str:
         """Describe the ready and the required stake of each operator set."""
         return "; ".join(
-            f"{quorum.share_bps(self.ready) / 100:g} % of operator set {quorum.operator_set.number} is ready "
-            f"({quorum.threshold / 100:g} % needed)"
+            f"{quorum.share_bps(self.ready_in(quorum)) / 100:g} % of operator set {quorum.operator_set.number} "
+            f"is ready ({quorum.threshold / 100:g} % needed)"
             for quorum in self.quorums
         )
 
     def waiting_lines(self, names: Mapping[str, str]) -> list[str]:
         """Return a line for each reason why operators are not ready, largest stake first."""
         groups: dict[str, list[str]] = defaultdict(list)
-        for operator, state in self.states.items():
+        partly_barred = {
+            operator: _barred_state(operator_set) for operator, operator_set in sorted(self.barred)
+        }
+        for operator, reported in self.states.items():
+            state = partly_barred.get(operator, reported)
             if state is None or not state.is_ready:
                 groups[_describe(state)].append(names.get(str(operator), str(operator)))
         lines = [f"{_listing(operators)}: {reason}" for reason, operators in groups.items()]
@@ -140,7 +161,7 @@ class Readiness:
         sets = [
             {
                 "operator set": str(quorum.operator_set),
-                "ready stake bps": quorum.share_bps(self.ready),
+                "ready stake bps": quorum.share_bps(self.ready_in(quorum)),
                 "threshold bps": quorum.threshold,
             }
             for quorum in self.quorums
@@ -194,6 +215,10 @@ async def read_agent_notes(bus: StreamReader, operators: Iterable[Address]) -> A
 
     listed = list(operators)
     return dict(zip(listed, await asyncio.gather(*map(read, listed)), strict=True))
+
+
+def _barred_state(operator_set: OperatorSetId) -> ReleaseState:
+    return ReleaseState(ReleaseStatus.NOT_ACCEPTED, f"in operator set {operator_set}")
 
 
 def _describe(state: ReleaseState | None) -> str:

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import json
 import marshal
 import os
 import shutil
@@ -23,10 +24,11 @@ import performer_work
 import pytest
 import samples
 from aiohttp import web
-from aiohttp.test_utils import TestServer
+from aiohttp.test_utils import TestClient, TestServer
 from effort import PATIENCE
 from packaging.tags import sys_tags
 from release_samples import hash_of, release, source
+from structlog.testing import capture_logs
 from wheel_samples import locked, write_wheel
 
 from agent.call_chains import CallChains
@@ -36,7 +38,7 @@ from agent.host.client import Host
 from agent.host.supervisor import Supervisor
 from agent.metrics import release_families
 from agent.read_point import ReadBlock, ReadPoint
-from agent.releases import following, installer, policy
+from agent.releases import following, installer, policy, reporting
 from agent.releases.config import ReleasesConfig
 from agent.releases.folder import RESERVED_REJECTIONS, CreatorFolder
 from agent.releases.jobs import Sources
@@ -52,6 +54,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.destination_config import AgentChainConfig
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.releases import Announcement
+from hourglass.cli.common.output import Format
 from hourglass.cli.doctor.releases import _check_directory
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.cli.nodes import agent_releases
@@ -69,8 +72,8 @@ from hourglass.releases.wheel_index import IndexFile, usable_wheels
 from hourglass.runtime import work_budget
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.testing.fakes.store import MemoryStore
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
-from messages.releases import ReleaseStatus, decode_release_state
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, OperatorSetId
+from messages.releases import ReleaseStatus, decode_release_state, is_creator_barred
 from messages.subjects import serves_definition
 
 ALICE, BOB = Address(b"\x01" * 20), Address(b"\x02" * 20)
@@ -1120,6 +1123,8 @@ async def test_each_waiting_release_raises_its_own_alert(world: World) -> None:
         notice = group.next_notification(world.now)
         assert notice is not None
         group.acknowledge(notice, world.now)
+        for alert in notice.firing.values():
+            assert f"{alert.labels['digest']} (project sample of {ALICE})" in alert.annotations["summary"]
         return {bytes.fromhex(alert.labels["digest"][2:]) for alert in notice.firing.values()}
 
     world.publish(ONE)
@@ -1175,3 +1180,211 @@ async def test_requiring_approval_stops_no_release_that_has_run(world: World) ->
         assert (await world.call(ONE), await world.call(TWO)) == (b"one", Reason.RELEASE_UNAPPROVED)
         world.folder.write_decision(ONE.digest, Decision.REJECTED)
         await world.reaches(ReleaseStatus.REJECTED, ONE)
+
+
+def decisions(**bundles: Bundle) -> dict[str, str]:
+    return {f"0x{bundle.digest.hex()}": decision for decision, bundle in bundles.items()}
+
+
+async def test_decisions_in_the_settings_apply_without_a_restart_and_are_recorded(world: World) -> None:
+    file = world.folder.path / "history.jsonl"
+
+    async def decide(**bundles: Bundle) -> None:
+        await world.manager.configure(world.config(delay_s=None, decisions=decisions(**bundles)))
+
+    async def history(length: int) -> list[tuple[bytes, str | None]]:
+        await until(lambda: file.exists() and file.read_text().count("\n") >= length)
+        entries = map(json.loads, file.read_text().splitlines())
+        return [(bytes.fromhex(entry["digest"][2:]), entry["decision"]) for entry in entries]
+
+    world.publish(ONE)
+    world.publish(TWO)
+    async with world.agent(delay_s=None):
+        assert await world.call(ONE) is Reason.RELEASE_UNAPPROVED
+        await decide(approved=ONE)
+        assert (await world.call(ONE), await world.call(TWO)) == (b"one", Reason.RELEASE_UNAPPROVED)
+        running_code = world.manager.performer(ReleaseId(ALICE, ONE.digest)).creator.calls.running_code
+        process = running_code(ONE.digest)
+        await decide(approved=ONE, rejected=TWO)
+        assert (await world.call(ONE), await world.call(TWO)) == (b"one", Reason.RELEASE_REJECTED)
+        assert running_code(ONE.digest) is process is not None
+        await history(2)
+        await decide(rejected=TWO)
+        assert await world.call(ONE) is Reason.RELEASE_UNAPPROVED
+        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        await history(3)
+        await until(lambda: not world.folder.read_records()[ONE.digest].decision)
+        await until(lambda: world.folder.read_records()[TWO.digest].decision)
+    async with world.agent(delay_s=None, decisions=decisions(rejected=TWO)):
+        world.folder.write_decision(ONE.digest, Decision.REJECTED)
+        assert await history(4) == [
+            (ONE.digest, "approved_in_settings"),
+            (TWO.digest, "rejected_in_settings"),
+            (ONE.digest, None),
+            (ONE.digest, "rejected_by_command"),
+        ]
+
+
+def test_history_continues_on_a_new_line_after_a_partial_write(world: World) -> None:
+    world.folder.append_history(["first"])
+    (file := world.folder.path / "history.jsonl").write_text("first\nsec")
+    world.folder.append_history(["second", "third"])
+    assert file.read_text().splitlines() == ["first", "sec", "second", "third"]
+
+
+async def test_rejection_in_the_settings_applies_although_an_entry_is_unusable(world: World) -> None:
+    changes: list[ReleasesConfig] = []
+    sources = Sources(
+        world, world.head_time, lambda creator: ConfinedRuntime(creator, world.store, {}, (), SharedSlots(8))
+    )
+    world.publish(ONE)
+    world.publish(TWO)
+    async with ReleaseManager.open(
+        world.config(delay_s=None), sources, lambda: changes.pop() if changes else None
+    ) as world.manager:
+        unusable = {"ca_file": world.directory / "missing.pem"}
+        changes.append(
+            world.config(delay_s=None, decisions=decisions(rejected=ONE, approved=TWO), egress=unusable)
+        )
+        await world.reaches(ReleaseStatus.REJECTED, ONE)
+        assert await world.call(TWO) is Reason.RELEASE_UNAPPROVED
+
+
+async def test_baseline_accepts_unchanged_permissions_until_a_rejection(world: World) -> None:
+    wider = release("wider", ("api.example.com",))
+    world.publish(ONE)
+    world.publish(ONE, BOB)
+    world.publish(THREE, BOB)
+    alice = world.config(delay_s=None, decisions=decisions(baseline=ONE))
+    bob = world.config((BOB,), delay_s=None)
+    async with world.agent(delay_s=None, decisions=decisions(baseline=ONE)):
+        await world.manager.configure(alice.model_copy(update={"creators": alice.creators + bob.creators}))
+        await world.downloads(ONE)
+        world.announced[ALICE].clear()  # a withdrawn baseline still counts
+        world.publish(wider)
+        world.publish(TWO)
+        await world.reaches(ReleaseStatus.READY, TWO)
+        await world.downloads(wider)
+        assert (await world.call(TWO), await world.call(wider)) == (b"two", Reason.RELEASE_UNAPPROVED)
+        assert await world.call(THREE, BOB) is Reason.RELEASE_UNAPPROVED
+        await until(lambda: world.folder.read_records()[TWO.digest].decision == "accepted_automatically")
+
+        # The creator withdraws a release before the operator can reject it, and announces a variant.
+        del world.announced[ALICE][0]
+        await until(lambda: wider.digest not in world.manager.states()[ALICE])
+        world.folder.write_decision(wider.digest, Decision.REJECTED)
+        world.publish(THREE)
+        await world.downloads(THREE)
+        assert wider.digest.hex() in await world.reaches(ReleaseStatus.WAITING_FOR_APPROVAL, THREE)
+        assert await world.call(TWO) == b"two"
+    async with world.agent(delay_s=None, decisions=decisions(baseline=ONE)):
+        assert await world.call(THREE) is Reason.RELEASE_UNAPPROVED
+        await world.manager.configure(
+            world.config(delay_s=None, decisions=decisions(baseline=ONE, excluded=wider))
+        )
+        assert await world.call(THREE) == b"three"
+
+
+async def test_release_that_version_0_6_0_recorded_can_be_a_baseline(world: World) -> None:
+    world.publish(ONE)
+    world.publish(TWO)
+    async with world.agent(delay_s=None, decisions=decisions(approved=ONE)):
+        await world.downloads(TWO)
+        await until(lambda: getattr(world.folder.read_records().get(ONE.digest), "has_loaded", False))
+    stored = json.loads((file := world.folder.path / "records.json").read_text())
+    for fields in stored.values():
+        del fields["permissions"], fields["decision"], fields["decided_at"]
+    file.write_text(json.dumps(stored))
+    async with world.agent(delay_s=None, decisions=decisions(baseline=ONE)):
+        await world.reaches(ReleaseStatus.READY, TWO)
+
+
+async def test_binding_to_operator_sets_applies_to_one_creator_and_is_advertised(world: World) -> None:
+    allowed, *others = (OperatorSetId(ALICE, 1), OperatorSetId(ALICE, 10), OperatorSetId(BOB, 1))
+    async with world.agent(ALICE, BOB):
+        assert not is_creator_barred(world.manager.bus_metadata(), ALICE, others[0])
+        bound, bob = world.config(operator_sets=[str(allowed)]), world.config((BOB,))
+        await world.manager.configure(bound.model_copy(update={"creators": bound.creators + bob.creators}))
+        for creator in (ALICE, BOB):
+            for operator_set in (allowed, *others):
+                expected = creator == ALICE and operator_set != allowed
+                assert world.manager.is_barred(creator, operator_set) is expected
+                assert is_creator_barred(world.manager.bus_metadata(), creator, operator_set) is expected
+
+
+async def test_project_name_puts_no_markup_into_an_alert(world: World) -> None:
+    world.publish(ONE)
+    world.announced[ALICE][0] = replace(world.announced[ALICE][0], project="<!here>x.com")
+    async with world.agent(delay_s=None):
+        await world.reaches(ReleaseStatus.WAITING_FOR_APPROVAL, ONE)
+        samples = [sample for family in release_families(world.manager) for sample in family.samples]
+    assert [each.labels["project"] for each in samples if "project" in each.labels] == ["__here_x_com"]
+
+
+def status_api(world: World) -> TestServer:
+    async def status(_: web.Request) -> web.Response:
+        return web.json_response({"releases": reporting.release_rows(world.manager)})
+
+    application = web.Application()
+    application.add_routes([web.get("/status", status), *reporting.release_routes(world.manager)])
+    return TestServer(application)
+
+
+async def test_operator_lists_and_reviews_releases_through_the_status_api(
+    world: World, capsys: pytest.CaptureFixture[str]
+) -> None:
+    wider = release("wider", ("api.example.com",))
+    for bundle in (ONE, wider, TWO):
+        world.publish(bundle)
+    del world.store.objects[ALICE, TWO.digest]
+
+    async def printed(command: Any, *arguments: str) -> Any:
+        with capture_logs():
+            capsys.readouterr()
+            await command(*arguments, output=Format.json, url=str(server.make_url("/")))
+        return json.loads(capsys.readouterr().out)
+
+    async with world.agent(delay_s=None, decisions=decisions(baseline=ONE)), status_api(world) as server:
+        await world.downloads(wider)
+        await world.reaches(ReleaseStatus.READY, ONE)
+        rows = await printed(agent_releases.releases)
+        assert [(row["state"], row["decision"], row["new_permissions"]) for row in rows] == [
+            ("ready", "baseline_in_settings", None),
+            ("waiting_for_approval", None, ["host api.example.com"]),
+            ("waiting_for_approval", None, None),
+        ]
+        review = await printed(agent_releases.review, rows[1]["digest"])
+        assert review["compared_with"] == rows[0]["digest"]
+        assert "-    return b'one'\n+    return b'wider'" in review["patch"]
+        with pytest.raises(ConfigError, match="did not send"):
+            await printed(agent_releases.review, rows[2]["digest"])
+        world.folder.bundle_file(wider.digest).write_bytes(THREE.data)
+        with pytest.raises(ReleaseError) as mismatch:
+            await printed(agent_releases.review, rows[1]["digest"])
+        assert mismatch.value.reason is Reason.BUNDLE_DIGEST_MISMATCH
+
+
+async def test_status_api_sends_few_bundles_at_a_time_and_only_announced_ones(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sending, resume, send = [], asyncio.Event(), reporting._send
+
+    async def send_slowly(request: web.Request, data: bytes) -> web.StreamResponse:
+        sending.append(request)
+        await resume.wait()
+        return await send(request, data)
+
+    monkeypatch.setattr(reporting, "_send", send_slowly)
+    world.publish(ONE)
+    path = f"/releases/{ALICE}/0x{ONE.digest.hex()}"
+    async with world.agent(ALICE, BOB, delay_s=None), TestClient(status_api(world)) as client:
+        await world.downloads(ONE)
+        assert (await client.get(path.replace(str(ALICE), str(BOB)))).status == 404
+        slow = [asyncio.ensure_future(client.get(path)) for _ in range(reporting.MAX_DOWNLOADS)]
+        await until(lambda: len(sending) == len(slow))
+        assert (await client.get(path)).status == 503
+        resume.set()
+        assert {await (await response).read() for response in slow} == {ONE.data}
+        world.announced[ALICE].clear()
+        await world.polls()
+        assert (await client.get(path)).status == 404

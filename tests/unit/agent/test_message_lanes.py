@@ -31,7 +31,7 @@ from agent.slot_reader import SlotReader
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.identifiers import Address, ExecutionId, Tick
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, Tick
 from hourglass.workflow.phases import PhaseType
 from messages.types import PhaseRequest
 
@@ -60,6 +60,7 @@ class Agent:
         self.stuck_in, self.is_local = stuck_in, is_local
         self.steps = Counter[tuple[str, int]]()
         self.resume = asyncio.Event()
+        self.barred: set[tuple[Address, OperatorSetId]] = set()
 
         async def read(_: object, slot: ObservationSlot, *__: object) -> ChainSnapshot:
             await self.step("read", slot)
@@ -100,7 +101,10 @@ class Agent:
 
     def run(self, scenario: Callable[[], Awaitable[None]]) -> None:
         handlers = SimpleNamespace(
-            releases=SimpleNamespace(max_calls=lambda creator: None if creator[0] > VICTIM else MAX_CALLS),
+            releases=SimpleNamespace(
+                max_calls=lambda creator: None if creator[0] > VICTIM else MAX_CALLS,
+                is_barred=lambda creator, operator_set: (creator, operator_set) in self.barred,
+            ),
             poll_interval_s=ignore,
         )
         nothing: Any = None
@@ -163,6 +167,19 @@ def test_full_lane_holds_up_only_the_other_phases_of_its_creator(monkeypatch: py
 
     agent.run(scenario)
     assert agent.steps["read", 1] == agent.steps["code", 1] + 5, "the state is read again after a wait"
+
+
+@pytest.mark.parametrize("tick", [0, 1])
+@pytest.mark.parametrize("is_local", [False, True])
+def test_release_does_no_work_outside_its_creators_operator_sets(
+    monkeypatch: pytest.MonkeyPatch, tick: int, is_local: bool
+) -> None:
+    agent = Agent(monkeypatch, "nothing", is_local)
+    agent.barred = {(address(1), samples.SET), (address(2), OperatorSetId(samples.SET.avs, 99))}
+    agent.run(lambda: agent.receives(request(1, 0, tick), request(2, 0, tick)))
+    assert agent.steps["cause", 1] == agent.steps["code", 1] == is_local
+    assert agent.steps["code", 2] == 1
+    assert agent.node.refusal_counts.get(Reason.CREATOR_NOT_ACCEPTED, 0) == (not is_local)
 
 
 def test_longest_queue_loses_its_latest_messages(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,9 +4,11 @@ import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from release_samples import release
@@ -18,6 +20,7 @@ from agent.releases.policy import Decision
 from hourglass.chain.releases import Announcement
 from hourglass.cli.common.output import Format
 from hourglass.cli.nodes import agent_releases, release_review
+from hourglass.errors import ConfigError
 from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, ChainTime
 
@@ -48,7 +51,7 @@ def folder(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.M
     store = stalled if request.param == "stalled download" else MemoryStore()
     monkeypatch.setattr(agent_releases, "_load", lambda _: SimpleNamespace(bus=None))
     monkeypatch.setattr(agent_releases, "_read", read)
-    monkeypatch.setattr(agent_releases, "BASELINE_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(agent_releases, "PREVIOUS_TIMEOUT_S", 0.05)
     monkeypatch.setattr(release_review.NatsBus, "connect", connect)
     monkeypatch.setattr(release_review, "NatsStore", lambda _: store)
     return folder
@@ -70,12 +73,23 @@ async def test_unavailable_baseline_does_not_block_the_review(
 
 
 async def test_release_that_nobody_could_read_is_no_baseline(folder: CreatorFolder) -> None:
-    assert (await agent_releases._read(None))[1].baseline is None
+    assert (await agent_releases._read(None))[1].previous is None
     folder.write_decision(OLD.digest, Decision.APPROVED)
-    assert (await agent_releases._read(None))[1].baseline.digest == OLD.digest
+    assert (await agent_releases._read(None))[1].previous.digest == OLD.digest
 
 
 @pytest.mark.usefixtures("folder")
 async def test_review_takes_the_short_digest_that_publish_prints(capsys: pytest.CaptureFixture[str]) -> None:
     await agent_releases.review(f"0x{NEW.digest.hex()[:12]}", None, None, Format.json)
     assert NEW.digest.hex() in capsys.readouterr().out
+
+
+async def test_approve_does_not_override_a_rejection_in_the_settings(
+    folder: CreatorFolder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    creator = CreatorConfig(address=str(ALICE), decisions={f"0x{NEW.digest.hex()}": "rejected"})
+    known = [replace(each, creator=creator) for each in await agent_releases._read(None)]
+    monkeypatch.setattr(agent_releases, "_read", AsyncMock(return_value=known))
+    with pytest.raises(ConfigError, match="as rejected"):
+        await agent_releases.approve(NEW.digest.hex(), yes=True)
+    assert folder.read_decision(NEW.digest) is None

@@ -12,9 +12,9 @@ from hourglass.operations.releases.history import ReleaseHistory
 from hourglass.operations.releases.publishing import check_mirrors, project_label
 from hourglass.operations.releases.readiness import Quorum, Readiness
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.identifiers import Address, BasisPoints, ChainTime, WorkflowId
+from hourglass.workflow.identifiers import Address, BasisPoints, ChainTime, OperatorSetId, WorkflowId
 from hourglass.workflow.release import with_release
-from messages.releases import ReleaseState, ReleaseStatus, encode_release_states
+from messages.releases import ReleaseState, ReleaseStatus, encode_operator_sets, encode_release_states
 
 CREATOR, OTHER = Address(b"\xcc" * 20), Address(b"\xdd" * 20)
 READY = ReleaseState(ReleaseStatus.READY)
@@ -124,3 +124,23 @@ def test_project_label_fits_the_contract() -> None:
 
 def test_the_workflows_of_a_folder_identify_their_project() -> None:
     assert [history("AxBy").project_of([name]) for name in ("shop", "feed", "new")] == ["shop", "feed", None]
+
+
+def test_operator_counts_only_in_the_sets_to_which_it_binds_the_creator() -> None:
+    other_set = OperatorSetId(SET.avs, SET.number + 10)
+    quorums = tuple(Quorum(each, TABLE, BasisPoints(10_000)) for each in (SET, other_set))
+
+    def readiness(*allowed: OperatorSetId) -> Readiness:
+        ready = encode_release_states({CREATOR: {digest("A"): READY}})
+        notes = dict.fromkeys(OPERATORS, ready | encode_operator_sets({CREATOR: None, OTHER: ()}))
+        notes[OPERATORS[0]] = ready | encode_operator_sets({CREATOR: list(map(str, allowed))})
+        return Readiness.of(quorums, notes, CREATOR, digest("A"))
+
+    assert readiness(SET, other_set).has_quorum
+    partly = readiness(SET)
+    assert not partly.has_quorum
+    assert replace(partly, quorums=quorums[:1]).has_quorum
+    assert partly.waiting_lines({str(OPERATORS[0]): "op0"}) == [
+        f"op0: does not accept this creator's releases (in operator set {other_set})"
+    ]
+    assert readiness().as_json()["operators"][0]["state"] == "not_accepted"
