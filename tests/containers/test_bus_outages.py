@@ -88,6 +88,19 @@ def responses(hosts: Hosts, server: str) -> dict[str, Any]:
     return next((stream for stream in streams if stream["name"] == "RESPONSES"), {})
 
 
+async def leader_seen_by(hosts: Hosts, driver: NetworkDriver, server: str) -> str:
+    """Wait until this server knows the leader of the answers' stream. It knows none during an election."""
+    leader = ""
+
+    async def is_elected() -> bool:
+        nonlocal leader
+        leader = (await asyncio.to_thread(responses, hosts, server)).get("cluster", {}).get("leader", "")
+        return bool(leader)
+
+    await driver.until(f"a leader on {server}", is_elected)
+    return leader
+
+
 def logged(hosts: Hosts, text: str) -> int:
     return sum(hosts.host(name).logs().count(text.encode()) for name in (*AGGREGATORS, *OPERATORS))
 
@@ -122,7 +135,7 @@ async def test_executions_resume_when_one_of_two_lost_servers_returns(
     hosts: Hosts, driver: NetworkDriver, record_property: Callable[[str, object], None], leader_survives: bool
 ) -> None:
     async with under_load(driver) as load:
-        leader = responses(hosts, SERVERS[0])["cluster"]["leader"]
+        leader = await leader_seen_by(hosts, driver, SERVERS[0])
         survivor, returning, gone = sorted(SERVERS, key=lambda name: (name == leader) != leader_survives)
         replacements = logged(hosts, "replacing a stream")
         try:
@@ -133,7 +146,7 @@ async def test_executions_resume_when_one_of_two_lost_servers_returns(
             returned_at = time.monotonic()
             await load.until_next_completes()
             resumed_s = min(at for at in load.completed.values() if at > returned_at) - returned_at
-            assert responses(hosts, survivor)["cluster"]["leader"] in (survivor, returning)
+            assert await leader_seen_by(hosts, driver, survivor) in (survivor, returning)
         finally:
             for server in (returning, gone):
                 hosts.host(server).start()

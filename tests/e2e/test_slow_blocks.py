@@ -17,6 +17,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.cli.local.project import LocalProject
+from hourglass.monitoring.status_client import fetch_phases
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
@@ -28,7 +29,7 @@ from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 BLOCK_S = 12
 REPLACED, MISSED = 1, 2
-"""Slots, counted from the one in which the services start."""
+"""Slots, counted from the one in which the first value is certified."""
 THEFT_S = 30
 ETHER = 10**18
 
@@ -54,6 +55,17 @@ async def start(driver: LocalNetworkDriver, spec: str) -> ExecutionId:
     receipt = await TransactionSender(driver.chain, driver.admin).send(call)
     (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
     return started.execution_id
+
+
+async def missed_at_start(network: LocalNetwork, watch: ExecutionId) -> int:
+    """Wait for the first value, and count the ticks before it. Those are lost to starting the handlers' processes."""
+    async with asyncio.timeout(PATIENCE_S):
+        while True:
+            for phase in await asyncio.to_thread(fetch_phases, network.api_url, watch, "") or ():
+                known = (phase["ticks"] or {}).get("known", ())
+                if certified := [one["tick"] for one in known if not one["missed"]]:
+                    return min(certified) - 1
+            await asyncio.sleep(0.5)
 
 
 async def mine_slots(anvil: Anvil, began: int) -> None:
@@ -104,7 +116,8 @@ async def _watch_and_report(
         assert registered.returncode == 0, registered.stderr
     watch, _ = [await start(driver, spec) for spec in specs]
     await anvil.set_automine(False)
-    mining = asyncio.create_task(mine_slots(anvil, await newest(anvil)))
+    missed = await missed_at_start(driver.network, watch)
+    mining = asyncio.create_task(mine_slots(anvil, int(time.time())))
     try:
         await asyncio.sleep(THEFT_S)
         await local.send(addresses["Vault"], "withdraw(uint256)", 5 * ETHER, sender=2)
@@ -117,5 +130,6 @@ async def _watch_and_report(
         with suppress(asyncio.CancelledError):
             await mining
     assert view is not None
-    assert alarm.count == (alarm.time - view.started_at) // 6 + 1, "every tick up to the alarm was certified"
+    due = (alarm.time - view.started_at) // 6 + 1
+    assert alarm.count == due - missed, f"a tick after the first value is missing: {driver.network.logs()}"
     assert alarm.count >= THEFT_S // 6

@@ -182,11 +182,12 @@ async def chain_down(stage: Stage) -> Explanation:
 
 
 async def chain_lags(stage: Stage) -> Explanation:
-    execution, network = await stage.execute(answering("late", asyncio.Event())), stage.network
-    network.chain.lag = 2
-    network.ledger.advance(121)
+    network = stage.network
+    # The endpoint lags first, so that no poll can see the three blocks that follow.
     network.chain.lag = 3
     try:
+        execution = await stage.execute(answering("late", asyncio.Event()))
+        network.ledger.advance(121)
         return await stage.until(execution, gives(Reason.ENDPOINT_LAGS))
     finally:
         network.chain.lag = 0
