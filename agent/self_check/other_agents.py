@@ -1,10 +1,11 @@
 """Detects another process that consumes this agent's requests. Two agents with one key and separate journals would
 eventually double-sign.
 
-File locks do not work across hosts, but the bus reports how many subscribers use the same bus key. An agent that finds
-another subscriber at startup waits until it is the only one. The subscriber may be the agent's own previous process,
-which the bus still counts. If the subscriber acknowledges a request or outlasts `STALE_SUBSCRIBER_S`, it is a second
-agent. This agent then treats its journal as outdated, and signs nothing new for attempts that have already started.
+File locks do not work across hosts, but the bus reports how many subscribers use the agent's consumer. An agent that
+finds another subscriber at startup waits until it is the only one. The subscriber may be the agent's own previous
+process, which a cluster counts for a few more seconds. If the subscriber acknowledges a request or outlasts
+`STALE_SUBSCRIBER_S`, it is a second agent. This agent then treats its journal as outdated, and signs nothing new for
+attempts that have already started.
 """
 
 import asyncio
@@ -17,21 +18,54 @@ from hourglass.bus.port import Listeners
 from hourglass.errors import BusError, HourglassError
 from hourglass.reasons import Reason
 
-RETRY_S = 0.5
+POLL_S = 0.5
+"""Seconds between counts at startup. A running agent is not counted for one round trip between two pull requests, so
+only two counts this far apart show that no agent is running.
+"""
 RETRY_CEILING_S = 10.0
 STALE_SUBSCRIBER_S = 32.0
-"""Seconds for which a subscriber may be this agent's own previous process. A NATS cluster can count the pull request
-of a closed connection until the request expires, after 30 s.
+"""Seconds for which an idle subscriber may be this agent's own previous process. A cluster counts a pull request until
+it expires, which takes 30 s if that process ran release 0.6.0 or earlier.
 """
 REQUIRED_SIGHTINGS = 2
 """Number of consecutive polls that must find a second subscriber before a duplicate agent is reported. Polls are a
-minute apart. After a reconnect, the bus may count this agent twice for half a minute, so one poll is not enough.
+minute apart. After a reconnect, the bus may count this agent twice for a few seconds, so one poll is not enough.
 """
 
 CountSubscribers = Callable[[], Awaitable[Listeners]]
 """Returns the number of subscribers, including this agent if it is subscribed."""
 
 log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class _StartupCounts:
+    """Interprets the successive subscriber counts of an agent that has not subscribed yet."""
+
+    first_seen_at: float | None = None
+    """The event loop time of the first count that showed a subscriber."""
+    quiet_counts: int = 0
+    """The number of consecutive counts that showed none."""
+    _has_stayed: bool = False
+    _has_acknowledged: bool = False
+    _previous: Listeners | None = None
+
+    def add(self, listeners: Listeners, now: float) -> None:
+        # Positions start again from zero if the bus loses the consumer, so only an increase shows activity.
+        previous, self._previous = self._previous or listeners, listeners
+        self._has_acknowledged |= listeners.acknowledged > previous.acknowledged
+        # The requests of an agent with a backlog are served at once, so only its deliveries show.
+        if listeners.count or listeners.delivered > previous.delivered:
+            self.first_seen_at = now if self.first_seen_at is None else self.first_seen_at
+            self._has_stayed |= now - self.first_seen_at >= STALE_SUBSCRIBER_S
+            self.quiet_counts = 0
+        else:
+            self.quiet_counts += 1
+
+    @property
+    def shows_duplicate(self) -> bool:
+        # Without a subscriber, an acknowledgement is only the expiry of a message that the previous process missed.
+        return self._has_stayed or (self._has_acknowledged and self.first_seen_at is not None)
 
 
 @dataclass(slots=True)
@@ -43,39 +77,29 @@ class DuplicateAgentDetector:
 
     async def wait_until_sole_subscriber(self, count: CountSubscribers) -> bool:
         """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
-        found_duplicate, backoff_s = False, RETRY_S
-        clock = asyncio.get_running_loop().time
-        first: Listeners | None = None
-        first_seen_at: float | None = None
-        was_absent = False
+        counts, backoff_s = _StartupCounts(), POLL_S
         while True:
             try:
                 listeners = await count()
             except BusError as error:
                 if error.reason is Reason.BUS_DENIED:
-                    return found_duplicate  # the subscription attempt will report the missing permission
+                    return (
+                        counts.shows_duplicate
+                    )  # the subscription attempt will report the missing permission
                 log.info("waiting for the bus", reason=error.reason.code, detail=error.detail)
+                counts.quiet_counts = 0
                 await asyncio.sleep(backoff_s)
                 backoff_s = min(2 * backoff_s, RETRY_CEILING_S)
                 continue
-            first, is_seen = first or listeners, listeners.count > 0
-            if is_seen and first_seen_at is None:
-                first_seen_at = clock()
+            was_seen = counts.first_seen_at is not None
+            counts.add(listeners, asyncio.get_running_loop().time())
+            if counts.first_seen_at is not None and not was_seen:
                 log.info("waiting for an earlier subscription with this bus key to end")
-            has_stayed = (
-                is_seen and first_seen_at is not None and clock() - first_seen_at >= STALE_SUBSCRIBER_S
-            )
-            if has_stayed or listeners.acknowledged != first.acknowledged:
-                found_duplicate = True
-                self._set_duplicate_detected(True)
-            # A running agent is not counted between two of its pull requests, so its absence must be seen twice.
-            if not is_seen and was_absent:
+            self._set_duplicate_detected(counts.shows_duplicate)
+            if counts.quiet_counts > 1:
                 self._set_duplicate_detected(False)
-                return found_duplicate
-            was_absent = not is_seen
-            # That gap is one round trip, so an ordinary start counts again at once.
-            if first_seen_at is not None:
-                await asyncio.sleep(RETRY_CEILING_S if found_duplicate and is_seen else RETRY_S)
+                return counts.shows_duplicate
+            await asyncio.sleep(RETRY_CEILING_S if self.detected and listeners.count else POLL_S)
 
     async def poll(self, count: CountSubscribers) -> None:
         """Count the subscribers while this agent is subscribed. Raises BusError."""

@@ -245,7 +245,11 @@ class NatsBus(NatsConnection):
         found = await self.retry(
             DurableConsumer(self, stream, durable, subjects, name, notes).create_consumer
         )
-        return Listeners(found.num_waiting or 0, found.ack_floor.consumer_seq if found.ack_floor else 0)
+        return Listeners(
+            found.num_waiting or 0,
+            found.delivered.consumer_seq if found.delivered else 0,
+            found.ack_floor.consumer_seq if found.ack_floor else 0,
+        )
 
     async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
         """Return the number of stored messages on each subject that matches the pattern."""

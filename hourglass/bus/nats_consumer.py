@@ -7,9 +7,10 @@ the server buffers before disconnecting a slow client, and mistakes publishers' 
 import asyncio
 import json
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from math import inf
 
 import nats.js.errors
@@ -39,8 +40,13 @@ BATCH_BYTES = 64 * 1024 * 1024
 """Maximum bytes in one pull request. The client drops messages when its buffer is full, so this is half of the buffer
 size.
 """
-PULL_S = 30.0
-"""Lifetime of a pull request. When it expires, the next pull request is sent."""
+PULL_S = 4.0
+"""Lifetime of a pull request, which bounds how long a stopped node's request remains on the server.
+
+A secured cluster cannot drop the request earlier. The request crosses an account import, and only the server that the
+node was connected to can map the reply subject back to the connection. If another server leads the consumer, that
+server keeps counting the request and sending messages to it, which are then redelivered after `ACK_WAIT_S`.
+"""
 HEARTBEAT_S = 0.5
 """Interval of the server's heartbeats while a pull is open."""
 NANOSECONDS = 1_000_000_000
@@ -94,12 +100,13 @@ class PullSubscription:
             self._wakeup.set_result(None)
 
     async def pull_batch(
-        self, expires_s: float = PULL_S, is_enough: Callable[[], bool] = lambda: False
+        self, expires_s: float = PULL_S, on_idle: Callable[[], Awaitable[None]] | None = None
     ) -> AsyncIterator[NatsDelivery]:
-        """Yield the messages of one pull request until its batch is complete, it expires, or `is_enough` returns True.
+        """Yield the messages of one pull request until its batch is complete or it expires.
 
-        Raises an error if heartbeats stop. The final status of an earlier pull may arrive late and must not end this
-        pull. Status messages are recognized by their inbox subject, because publishers can forge any header.
+        `on_idle` is called at each heartbeat. Raises an error if heartbeats stop. The final status of an earlier pull
+        may arrive late and must not end this pull. Status messages are recognized by their inbox subject, because
+        publishers can forge any header.
         """
         requested_at = asyncio.get_running_loop().time()
         inbox = await self._send_pull_request(expires_s)
@@ -122,8 +129,8 @@ class PullSubscription:
                 if status != HEARTBEAT:
                     raise nats.js.errors.ServiceUnavailableError(description=f"{status} {description}")
                 self.served_at = requested_at
-                if is_enough():
-                    return  # The next pull receives this pull's remaining messages.
+                if on_idle is not None:
+                    await on_idle()
 
     async def _send_pull_request(self, expires_s: float) -> str:
         """Send a pull request and return the subject on which the server reports its status."""
@@ -206,16 +213,17 @@ class DurableConsumer:
         while True:
             try:
                 pulls = self.pulls or await self._open_subscription()
+                update = partial(self._update_if_outdated, pulls.consumer)
                 latest = None
                 try:
-                    async for latest in pulls.pull_batch(is_enough=self._is_config_outdated):
+                    # Update without ending the pull: a second open request would look like a second subscriber.
+                    async for latest in pulls.pull_batch(on_idle=update):
                         if self._backlog is not None:
                             self._set_backlog_age(latest, self._backlog)
                         yield latest
                 finally:
                     self._pending_count = 0 if latest is None else latest.metadata.num_pending
-                if self._is_config_outdated():
-                    await self._create_or_update(pulls.consumer)
+                await update()
                 self._pending_count = 0
             except Error as error:
                 task = asyncio.current_task()
@@ -280,8 +288,9 @@ class DurableConsumer:
             # Settings written by the previous release allow only the plain name.
             return await self._create_or_update(self.durable)
 
-    def _is_config_outdated(self) -> bool:
-        return self._desired_config() != self._applied_config
+    async def _update_if_outdated(self, name: str) -> None:
+        if self._desired_config() != self._applied_config:
+            await self._create_or_update(name)
 
     def _desired_config(self) -> tuple[tuple[str, ...], dict[str, str]]:
         return self.narrow_subjects(self._pending_count) or self.subjects, dict(self.notes())

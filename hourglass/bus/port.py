@@ -40,8 +40,10 @@ class Listeners:
     """The connections that wait on a durable consumer."""
 
     count: int
+    delivered: int
+    """A position that advances when the server sends a message to a listener, even over a lost connection."""
     acknowledged: int
-    """A position that advances when a listener acknowledges a message. A lost connection cannot advance it."""
+    """A position that advances when a listener acknowledges a message, or when a delivered message expires."""
 
 
 class Delivery(Protocol):
@@ -182,7 +184,8 @@ class Bus(Protocol):
         """Return the number of connections waiting on this consumer, including this one. Each message goes to only one.
 
         The arguments match `subscribe`, and the consumer is created if it does not exist. A connection that is busy
-        with a message may be missed, and a lost connection may be counted for another 30 seconds. Raises BusError.
+        with a message may be missed. A lost connection may be counted for another 4 s, or 30 s if the node ran release
+        0.6.0 or earlier. Raises BusError.
         """
         ...
 

@@ -88,6 +88,7 @@ class _DurableConsumer:
     listeners: set[object] = field(default_factory=set)
     """The connections that are waiting for messages. Each is represented by a unique object."""
     next: int = 0
+    deliveries: int = 0
     acknowledgements: int = 0
     unacknowledged: dict[int, float] = field(default_factory=dict)
     """Maps the stream position of each unacknowledged message to the time at which it will be delivered again."""
@@ -306,7 +307,9 @@ class MemoryBus:
         """Return the number of connections that are currently subscribed to a durable consumer."""
         await self._wait_until(self._is_connected)
         found = self.hub.find_durable_consumer(stream, durable)
-        return Listeners(0, 0) if found is None else Listeners(len(found.listeners), found.acknowledgements)
+        if found is None:
+            return Listeners(0, 0, 0)
+        return Listeners(len(found.listeners), found.deliveries, found.acknowledgements)
 
     async def count_by_subject(self, stream: str, pattern: str) -> Counter[str]:
         """Return the number of stored messages on each subject that matches the pattern."""
@@ -365,6 +368,7 @@ class MemoryBus:
             return None
         consumer.unacknowledged[position] = now + ACK_WAIT_S
         consumer.last = now
+        consumer.deliveries += 1
         message = stream.messages[position]
         is_redelivery = durable in message.delivered_to
         message.delivered_to.add(durable)
