@@ -45,6 +45,7 @@ STEPS: dict[str, tuple[str, ...]] = {
     "strangers": (PYTHON, "-m", "e2e.strangers", "--seconds", SECONDS),
     "flood": (PYTHON, "-m", "e2e.flood", "--seconds", SECONDS),
     "stream": (PYTHON, "-m", "e2e.long_stream", "--seconds", SECONDS),
+    "restarts": (PYTHON, "-m", "e2e.rolling_restarts"),
     "endurance": (PYTHON, "-m", "e2e.chaos.endurance", "--seconds", SECONDS),
     "mutants": (PYTHON, "-m", "mutants"),
     "proofs": (PYTHON, "-m", "proofs"),
