@@ -50,6 +50,22 @@ def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) ->
     )
 
 
+def agent_users(operator: Address, operator_sets: tuple[OperatorSetId, ...]) -> dict[str, Access]:
+    """Return an operator's users on a secured bus, by name.
+
+    One user covers all the sets. If the sets belong to several AVSs, each AVS also has a user, so that the operator can
+    run one agent per AVS. Two agents cannot share a user, because each bus key has only one consumer.
+    """
+    name = agent_consumer_name(operator)
+    users = {name: agent_access(operator, operator_sets)}
+    avss = sorted({operator_set.avs for operator_set in operator_sets})
+    if len(avss) > 1:
+        for avs in avss:
+            own_sets = tuple(operator_set for operator_set in operator_sets if operator_set.avs == avs)
+            users[f"{name}-{avs.hex()}"] = agent_access(operator, own_sets)
+    return users
+
+
 def aggregator_access(
     aggregator: Address, operator_sets: tuple[OperatorSetId, ...], rights: StreamRights
 ) -> Access:

@@ -32,6 +32,7 @@ from hourglass.bus.nats_client import (
     NatsDelivery,
     close_client,
     describe_error,
+    has_credentials,
     inbox_prefix,
     open_client,
     reason_for_error,
@@ -239,16 +240,18 @@ class NatsBus(NatsConnection):
     async def count_listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> Listeners:
-        """Return the number of connections that have an open pull request on this consumer."""
-        # Creating an existing consumer returns its state. Nodes lack the permission for a plain state request.
+        """Return the number of connections that have an open pull request on this consumer. See `port.Bus`."""
+        # Creating an existing consumer returns its state. On a secured bus, nodes may not make a plain state request.
         name = consumer_name(durable, inbox_prefix(self.config))
-        found = await self.retry(
-            DurableConsumer(self, stream, durable, subjects, name, notes).create_consumer
-        )
+        own = await self.retry(DurableConsumer(self, stream, durable, subjects, name, notes).create_consumer)
+        found = [own]
+        if not has_credentials(self.config):
+            others = await self.retry(partial(self._fetch_consumers, stream, durable))
+            found += [other for other in others if other.name != own.name and _receives_any(other, subjects)]
         return Listeners(
-            found.num_waiting or 0,
-            found.delivered.consumer_seq if found.delivered else 0,
-            found.ack_floor.consumer_seq if found.ack_floor else 0,
+            sum(consumer.num_waiting or 0 for consumer in found),
+            sum(consumer.delivered.consumer_seq for consumer in found if consumer.delivered),
+            sum(consumer.ack_floor.consumer_seq for consumer in found if consumer.ack_floor),
         )
 
     async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
@@ -315,25 +318,31 @@ class NatsBus(NatsConnection):
         except nats.js.errors.NotFoundError:
             return None
 
-    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
+    async def consumer_state(
+        self, stream: str, durable: str, subjects: tuple[str, ...] = ()
+    ) -> ConsumerState | None:
         """Return the state of a node's consumer, or None.
 
-        A node can have several consumers after a key rotation. The most recently active one is used.
+        There can be several after a key rotation, or if an operator runs one agent per AVS. Of those that receive any
+        of `subjects`, or else of all, the most recently active one is used.
         """
+        found = await self.retry(partial(self._fetch_consumers, stream, durable))
+        matching = [consumer for consumer in found if _receives_any(consumer, subjects)]
+        return max(
+            map(_to_state, matching or found), key=lambda state: state.last or state.since, default=None
+        )
 
-        async def fetch_state() -> ConsumerState | None:
-            try:
-                names = [
-                    name
-                    async for name in self._iter_consumer_names(stream)
-                    if is_consumer_name_for(name, durable)
-                ]
-                found = [await self._consumer_state(stream, name) for name in names]
-            except nats.js.errors.NotFoundError:
-                return None
-            return max(found, key=lambda state: state.last or state.since, default=None)
-
-        return await self.retry(fetch_state)
+    async def _fetch_consumers(self, stream: str, durable: str) -> list[ConsumerInfo]:
+        """Return the durable's consumers, of which there is one for each inbox that has been used."""
+        try:
+            names = [
+                name
+                async for name in self._iter_consumer_names(stream)
+                if is_consumer_name_for(name, durable)
+            ]
+            return [await self._fetch_consumer(stream, name) for name in names]
+        except nats.js.errors.NotFoundError:
+            return []
 
     async def _iter_consumer_names(self, stream: str) -> AsyncIterator[str]:
         """Yield the names of the stream's consumers, following the server's pagination."""
@@ -347,17 +356,10 @@ class NatsBus(NatsConnection):
                 return
             count += len(names)
 
-    async def _consumer_state(self, stream: str, name: str) -> ConsumerState:
+    async def _fetch_consumer(self, stream: str, name: str) -> ConsumerInfo:
         async with self.refusals.raise_on_rejection(consumer_info_subject(stream, name)):
-            found = await self.jetstream.consumer_info(stream, name)
-        last = None if found.delivered is None else found.delivered.last_active
-        return ConsumerState(
-            found.created.timestamp(),
-            None if last is None else last.timestamp(),
-            # A listening node has an open pull.
-            bool(found.num_waiting),
-            found.config.metadata or {},
-        )
+            found: ConsumerInfo = await self.jetstream.consumer_info(stream, name)
+        return found
 
     async def history_complete_since(self, stream: str) -> float | None:
         """Return the stream's creation time, or the time of its oldest message if the stream is full."""
@@ -370,6 +372,22 @@ class NatsBus(NatsConnection):
             or state["messages"] >= config["max_msgs"] > 0
         )
         return datetime.fromisoformat(state["first_ts"] if is_full else reply["created"]).timestamp()
+
+
+def _receives_any(consumer: ConsumerInfo, subjects: tuple[str, ...]) -> bool:
+    """Return True if one of the consumer's filters is among the subjects."""
+    return not set(subjects).isdisjoint(consumer.config.filter_subjects or ())
+
+
+def _to_state(consumer: ConsumerInfo) -> ConsumerState:
+    last = None if consumer.delivered is None else consumer.delivered.last_active
+    return ConsumerState(
+        consumer.created.timestamp(),
+        None if last is None else last.timestamp(),
+        # A listening node has an open pull.
+        bool(consumer.num_waiting),
+        consumer.config.metadata or {},
+    )
 
 
 async def _read_messages(

@@ -441,6 +441,12 @@ def strip_credentials(url: str) -> str:
     return ",".join(part.rpartition("@")[2] for part in url.split(","))
 
 
+def has_credentials(config: BusConfig) -> bool:
+    """Return True if the node authenticates to the server, which may then restrict the node's subjects."""
+    certificate = None if config.tls is None else config.tls.client_certificate_file
+    return "@" in config.url or any((config.nkey_seed_file, config.credentials_file, certificate))
+
+
 def inbox_prefix(config: BusConfig) -> str:
     """Return the subject prefix on which this node receives replies."""
     if config.inbox_prefix is not None:

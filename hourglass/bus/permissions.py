@@ -93,9 +93,9 @@ def bucket_subjects(bucket: Bucket, *, configures: bool) -> tuple[str, ...]:
     return (*upload, *configure) if configures else upload
 
 
-def node_inbox_prefix(public_key: str) -> str:
-    """Return a node's private inbox prefix, to which no other node may subscribe."""
-    return f"{INBOX}.{public_key}"
+def node_inbox_prefix(identity: str) -> str:
+    """Return a node's inbox prefix. On a secured bus, `identity` is its public key, and no other node may subscribe."""
+    return f"{INBOX}.{identity}"
 
 
 def ephemeral_consumer_name(inbox: str) -> str:

@@ -116,8 +116,13 @@ class StreamReader(Protocol):
         """
         ...
 
-    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
-        """Return the state of a node's consumer, or None if absent. Raises BusError(BUS_UNREACHABLE | BUS_DENIED)."""
+    async def consumer_state(
+        self, stream: str, durable: str, subjects: tuple[str, ...] = ()
+    ) -> ConsumerState | None:
+        """Return the state of a node's consumer, or None if absent. Raises BusError(BUS_UNREACHABLE | BUS_DENIED).
+
+        If several consumers share the name, one that receives any of `subjects` is preferred.
+        """
         ...
 
     async def history_complete_since(self, stream: str) -> float | None:
@@ -185,7 +190,8 @@ class Bus(Protocol):
 
         The arguments match `subscribe`, and the consumer is created if it does not exist. A connection that is busy
         with a message may be missed. A lost connection may be counted for another 4 s, or 30 s if the node ran release
-        0.6.0 or earlier. Raises BusError.
+        0.6.0 or earlier. On a bus without authentication, the result includes the durable's consumers for other inboxes
+        that receive any of `subjects`. Raises BusError.
         """
         ...
 

@@ -121,12 +121,14 @@ class AgentStreamPositions:
     """Looks up how far each agent has consumed the request stream, and caches the positions."""
 
     bus: StreamReader
+    operator_set: OperatorSetId
     _seen: dict[Address, ConsumerState | None] = field(default_factory=dict)
 
     async def explain_missing_response(self, operator: Address, asked_at: float) -> Problem:
         """Explain why an operator did not respond to a request published at `asked_at`. Raises BusError."""
         if operator not in self._seen:
-            self._seen[operator] = await self.bus.consumer_state(PHASES.name, agent_consumer_name(operator))
+            durable, subjects = agent_consumer_name(operator), requests_filter((self.operator_set,))
+            self._seen[operator] = await self.bus.consumer_state(PHASES.name, durable, subjects)
         consumer = self._seen[operator]
         if consumer is None:
             return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "the bus has no record of its agent")

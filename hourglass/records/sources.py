@@ -136,7 +136,8 @@ class Sources:
         from hourglass.records.bus import AgentStreamPositions, read_attempt_messages
 
         try:
-            return await read_attempt_messages(self.bus, attempt), AgentStreamPositions(self.bus)
+            positions = AgentStreamPositions(self.bus, attempt.table.operator_set)
+            return await read_attempt_messages(self.bus, attempt), positions
         except BusError as error:
             self._handle_bus_error(error)
             return None

@@ -27,8 +27,8 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.runtime.process_group import child_process_group, stop_process
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from messages.node_permissions import StreamRights, agent_access, aggregator_access, observer_access
-from messages.subjects import agent_consumer_name, aggregator_consumer_name
+from messages.node_permissions import StreamRights, agent_users, aggregator_access, observer_access
+from messages.subjects import aggregator_consumer_name
 
 START_TIMEOUT_S = 60.0
 PROBE_INTERVAL_S = 0.01
@@ -253,8 +253,9 @@ def authorize_nodes(
         {operator_set: None for operator_sets in operators.values() for operator_set in operator_sets}
     )
     plans = {
-        agent_consumer_name(operator): agent_access(operator, operator_sets)
+        name: access
         for operator, operator_sets in operators.items()
+        for name, access in agent_users(operator, operator_sets).items()
     }
     plans |= {
         aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets, StreamRights.ADMINISTER)

@@ -73,7 +73,9 @@ class StoredBus:
             if subject_matches_any(subjects, subject):
                 yield StoredMessage(subject, base64.b64decode(data), at)
 
-    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
+    async def consumer_state(
+        self, stream: str, durable: str, subjects: tuple[str, ...] = ()
+    ) -> ConsumerState | None:
         """As the server knew it."""
         found = self._streams[stream]["consumers"].get(durable)
         return None if found is None else ConsumerState(**found)

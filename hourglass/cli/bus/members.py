@@ -18,7 +18,7 @@ from hourglass.settings.usage_errors import invalid_config_error, unknown_name_e
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import (
     StreamRights,
-    agent_access,
+    agent_users,
     aggregator_access,
     author_access,
     author_name,
@@ -26,7 +26,7 @@ from messages.node_permissions import (
     bucket_admin_name,
     observer_access,
 )
-from messages.subjects import agent_consumer_name, aggregator_consumer_name
+from messages.subjects import aggregator_consumer_name
 
 OBSERVER_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]+")
 OperatorSets = tuple[OperatorSetId, ...]
@@ -73,8 +73,9 @@ async def find_members(
             "--aggregator."
         )
     plans = {
-        agent_consumer_name(operator): agent_access(operator, operator_sets)
+        name: access
         for operator, operator_sets in sets_by_operator.items()
+        for name, access in agent_users(operator, operator_sets).items()
     }
     plans |= {
         aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets, rights)

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import typer
 
+from agent.bus_identity import resolve_bus_config
 from agent.config import AgentConfig
 from agent.handlers import Handlers
 from agent.node import AgentNode
@@ -67,7 +68,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         open_signer(config, default_backend()) as signer,
         open_performer(config, signer.operator, files, path) as performer,
         EvmChain.connect(config.chain, votes_on_head=True) as chain,
-        NatsBus.connect(config.bus) as bus,
+        NatsBus.connect(resolve_bus_config(config)) as bus,
         AsyncExitStack() as stack,
     ):
         await chain.require_table_source()

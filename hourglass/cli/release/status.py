@@ -57,7 +57,10 @@ async def show_status(context: Context, history: ReleaseHistory, digest: str | N
     chain, network = await context.chain(), context.network
     quorums = [await read_quorums(chain, _definitions(history, entry)) for entry in entries]
     operators = operators_of(quorum for needed in quorums for quorum in needed)
-    notes = await read_from_bus(network, lambda bus: read_agent_notes(bus, operators), NO_BUS_CONSEQUENCE)
+    sets = [quorum.operator_set for needed in quorums for quorum in needed]
+    notes = await read_from_bus(
+        network, lambda bus: read_agent_notes(bus, operators, sets), NO_BUS_CONSEQUENCE
+    )
     states = [
         None if notes is None or not needed else Readiness.of(needed, notes, history.creator, entry.digest)
         for entry, needed in zip(entries, quorums, strict=True)

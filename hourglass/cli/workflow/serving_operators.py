@@ -47,7 +47,7 @@ async def check_serving_operators(
         operator.address for table in tables.values() if table is not None for operator in table.operators
     }
     serving = await read_from_bus(
-        network, lambda bus: query_serving_operators(bus, members, definition, creator), without
+        network, lambda bus: query_serving_operators(bus, members, definition, creator, sets), without
     )
     return () if serving is None else evaluate_serving_stake(definition, sets, tables, serving)
 
@@ -57,9 +57,10 @@ async def query_serving_operators(
     members: Iterable[Address],
     definition: WorkflowDefinition,
     creator: Address | None = None,
+    operator_sets: Iterable[OperatorSetId] = (),
 ) -> ServingStatus:
     """Query the bus to find out which of these operators' agents serve the workflow. Raises BusError."""
-    notes, digest = await read_agent_notes(bus, members), release_of(definition)
+    notes, digest = await read_agent_notes(bus, members, operator_sets), release_of(definition)
     expected_hash = definition_hash(definition)
 
     def is_serving(metadata: Mapping[str, str] | None) -> bool | None:

@@ -20,7 +20,7 @@ from hourglass.operations.review.network_checks import operator_sets_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId
 from messages.releases import ReleaseState, ReleaseStatus, decode_release_state, is_creator_barred
-from messages.subjects import PHASES, agent_consumer_name
+from messages.subjects import PHASES, agent_consumer_name, requests_filter
 
 AgentNotes = Mapping[Address, Mapping[str, str] | None]
 """Maps each operator to the metadata that its agent publishes on the bus. The value is None if the agent is offline."""
@@ -201,16 +201,19 @@ def operators_of(quorums: Iterable[Quorum]) -> list[Address]:
     return list(dict.fromkeys(operator for quorum in quorums for operator in quorum.operators))
 
 
-async def read_agent_notes(bus: StreamReader, operators: Iterable[Address]) -> AgentNotes:
-    """Read what these operators' agents advertise on the bus. Raises BusError."""
+async def read_agent_notes(
+    bus: StreamReader, operators: Iterable[Address], operator_sets: Iterable[OperatorSetId]
+) -> AgentNotes:
+    """Read what these operators' agents for the operator sets advertise on the bus. Raises BusError."""
+    subjects = requests_filter(tuple(operator_sets))
     semaphore = asyncio.Semaphore(MAX_CONCURRENT_QUERIES)
 
     async def read(operator: Address) -> Mapping[str, str] | None:
         async with semaphore:
-            consumer = await bus.consumer_state(PHASES.name, agent_consumer_name(operator))
+            consumer = await bus.consumer_state(PHASES.name, agent_consumer_name(operator), subjects)
             if consumer is not None and not consumer.is_listening:
                 await asyncio.sleep(RECHECK_DELAY_S)
-                consumer = await bus.consumer_state(PHASES.name, agent_consumer_name(operator))
+                consumer = await bus.consumer_state(PHASES.name, agent_consumer_name(operator), subjects)
         return consumer.notes if consumer is not None and consumer.is_listening else None
 
     listed = list(operators)

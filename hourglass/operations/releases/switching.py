@@ -228,7 +228,9 @@ async def _wait_for_quorum(
     while True:
         if clock() >= refresh_at:
             quorums, refresh_at = await read_quorums(payer.chain, definitions), clock() + TABLE_REFRESH_S
-        notes = await read_agent_notes(bus, operators_of(quorums))
+        notes = await read_agent_notes(
+            bus, operators_of(quorums), [quorum.operator_set for quorum in quorums]
+        )
         readiness = Readiness.of(quorums, notes, payer.address, digest)
         text = "\n  ".join([f"{readiness.stake_text()}.", *readiness.waiting_lines(payer.network.names)])
         if text != shown:

@@ -250,7 +250,9 @@ class MemoryBus:
             if message.is_available(subjects):
                 yield StoredMessage(message.subject, message.data, message.at)
 
-    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
+    async def consumer_state(
+        self, stream: str, durable: str, subjects: tuple[str, ...] = ()
+    ) -> ConsumerState | None:
         """Return the state of a node's durable consumer, or None if the consumer does not exist."""
         await self._wait_until(self._is_connected)
         found = self.hub.find_durable_consumer(stream, durable)

@@ -13,6 +13,7 @@ from e2e.chaos.stage import Kept, Stage, Wired, port_of
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error as NatsError
+from hourglass.bus.permissions import is_consumer_name_for
 from hourglass.testing.anvil import Anvil
 from messages.subjects import PHASES, RESPONSES, STREAMS
 
@@ -42,9 +43,7 @@ async def strike(stage: Stage, fault: Fault, admin: NatsBus, tell: Tell) -> None
             await _delete(stage, fault, tell, name, lambda: admin.jetstream.delete_stream(name))
         case FaultKind.CONSUMER_DELETED:
             stream, durable = _consumer(stage, _one_of(stage.nodes, fault))
-            await _delete(
-                stage, fault, tell, durable, lambda: admin.jetstream.delete_consumer(stream, durable)
-            )
+            await _delete(stage, fault, tell, durable, lambda: _delete_consumer(admin, stream, durable))
         case FaultKind.LINK_CUT | FaultKind.LINK_SLOW | FaultKind.CANNOT_SEND | FaultKind.CANNOT_HEAR:
             await _strike_link(_free(stage.nodes, fault, lambda one: one.link_turn), fault, tell)
         case FaultKind.REORG | FaultKind.FEES_SPIKE | FaultKind.CHAIN_PAUSED | FaultKind.CHAIN_RESTARTED:
@@ -157,6 +156,12 @@ async def _delete(
         except NatsError as error:
             name += f" (it was not there: {type(error).__name__})"
         tell(fault, name)
+
+
+async def _delete_consumer(admin: NatsBus, stream: str, durable: str) -> bool:
+    names = [consumer.name for consumer in await admin.jetstream.consumers_info(stream)]
+    name = next((name for name in names if is_consumer_name_for(name, durable)), durable)
+    return await admin.jetstream.delete_consumer(stream, name)
 
 
 def _consumer(stage: Stage, one: Wired) -> tuple[str, str]:

@@ -433,3 +433,27 @@ async def test_a_second_connection_to_one_consumer_is_counted_until_it_is_gone(s
         await until(1)
         other.cancel()
     await until(0)
+
+
+async def test_listener_that_changes_its_notes_is_counted_once(server: Server) -> None:
+    node, reader = await server.connect(), await server.connect()
+    await node.ensure_streams((STREAM,))
+    notes = {"serves": "nothing"}
+    which = STREAM.name, "one", ("work.>",), lambda: notes
+
+    async def advertised() -> str | None:
+        state = await reader.consumer_state(STREAM.name, "one")
+        return None if state is None else state.notes["serves"]
+
+    async def listen() -> None:
+        async with node.subscribe(*which) as deliveries:
+            await anext(deliveries)
+
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
+        listening = group.create_task(listen())
+        for workflow in ("first", "second", "third"):
+            notes["serves"] = workflow
+            while await advertised() != workflow:
+                await asyncio.sleep(0.05)
+        assert (await reader.count_listeners(*which)).count <= 1
+        listening.cancel()

@@ -55,6 +55,21 @@ def test_an_operator_hands_over_the_public_half_and_gets_its_settings(tmp_path: 
     assert {row["change"] for row in answer("init", str(folder), *NAMED)} == {"stays"}
 
 
+def test_operator_in_two_avss_also_gets_a_user_for_each_avs(tmp_path: Path) -> None:
+    avs, other_avs = AVS[2:].lower(), "22" * 20
+    answer("init", str(tmp_path), *NAMED)
+    rows = answer("init", str(tmp_path), *NAMED, "--operator-set", f"0x{other_avs}/1")
+    assert {row["node"]: row["change"] for row in rows if row["node"].startswith(AGENT)} == {
+        AGENT: "stays",
+        f"{AGENT}-{avs}": "added",
+        f"{AGENT}-{other_avs}": "added",
+    }
+    users = (tmp_path / "users.conf").read_text()
+    permissions = users.partition(f"# {AGENT}-{avs}\n")[2].partition("subscribe")[0]
+    assert avs in permissions
+    assert other_avs not in permissions
+
+
 def test_cluster_gets_healthz_on_loopback_and_earlier_settings_stay_reloadable(tmp_path: Path) -> None:
     servers = [word for name in "abc" for word in ("--server", f"{name}={name}.example.org")]
 
