@@ -18,7 +18,8 @@ from hourglass.certificate.digests import (
     SignedObservation,
     inputs_hash,
 )
-from hourglass.certificate.ecdsa import is_observation_authentic, recover_signer
+from hourglass.certificate.ecdsa import recover_signer
+from hourglass.certificate.observations import authenticate_observation, set_key_of
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
@@ -481,15 +482,13 @@ def _check_observation(
     operator = str(observation.operator)
     if observation.operator in seen:
         return Rejection(Reason.DUPLICATE_OBSERVATION, operator)
-    if table.index_of(observation.operator) is None:
+    set_key = set_key_of(table, observation.operator)
+    if set_key is None:
         return Rejection(Reason.NOT_A_MEMBER, operator)
-    return reject_unless(
-        is_observation_authentic(
-            observation, observation_slot_of(proposal.slot), proposal.operator_set, proposal.inputs_hash
-        ),
-        Reason.FORGED_OBSERVATION,
-        operator,
+    signed_with = authenticate_observation(
+        observation, observation_slot_of(proposal.slot), proposal.operator_set, proposal.inputs_hash, set_key
     )
+    return reject_unless(signed_with is not None, Reason.FORGED_OBSERVATION, operator)
 
 
 def observation_slot_of(slot: Slot) -> ObservationSlot:

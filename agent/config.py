@@ -63,8 +63,12 @@ class AgentConfig(StrictModel):
     chains: tuple[AgentChainConfig, ...] = ()
     """Other chains: those that workflows declare and read, and those on which phases wait for a delivery."""
     bus: BusConfig
+    operator: ChecksummedAddress | None = None
+    """The operator's address, which may be a contract such as a Safe. The node then needs only its signing keys."""
     operator_key: KeyConfig | None = None
-    """The private key of the operator's address, used to sign observations."""
+    """The private key of the operator's address, as an alternative to `operator`. This key also controls the operator's
+    stake, so set it only while nodes of release 0.6.0 or earlier must verify this operator's observations.
+    """
     bls_key: BlsKeyConfig | None = None
     """The default BN254 key, used for operator sets that have no `bls_key` of their own."""
     journal: FilePath | None = None
@@ -167,11 +171,14 @@ class AgentConfig(StrictModel):
             for key in (operator_set.bls_key, operator_set.ecdsa_key)
         ]
         if self.signer is None:
-            if self.operator_key is None or self.journal is None:
-                raise ValueError("set operator_key and journal, or a signer")
+            if (self.operator is None and self.operator_key is None) or self.journal is None:
+                raise ValueError("set operator and journal, or a signer")
+            _check_operator(self.operator, self.operator_key)
             _check_keys(self.operator_sets, self.bls_key)
         elif any(setting is not None for setting in local_settings):
             raise ValueError("with a signer, keys and journal belong in the signer's settings")
+        elif self.operator is not None:
+            raise ValueError("with a signer, the operator's address belongs in signer.operator")
         return self
 
 
@@ -191,8 +198,12 @@ class SignerConfig(StrictModel):
     """Address of the `TaskMailbox` contract whose tasks the signer signs."""
     reports: ChecksummedAddress | None = None
     """Address of the `Reports` contract whose cross-chain reports the signer signs."""
-    operator_key: KeyConfig
-    """The private key of the operator's address, used to sign observations."""
+    operator: ChecksummedAddress | None = None
+    """The operator's address, which may be a contract such as a Safe. The node then needs only its signing keys."""
+    operator_key: KeyConfig | None = None
+    """The private key of the operator's address, as an alternative to `operator`. This key also controls the operator's
+    stake, so set it only while nodes of release 0.6.0 or earlier must verify this operator's observations.
+    """
     bls_key: BlsKeyConfig | None = None
     """The default BN254 key, used for operator sets that have no `bls_key` of their own."""
     journal: FilePath
@@ -212,6 +223,7 @@ class SignerConfig(StrictModel):
 
     @model_validator(mode="after")
     def _require_keys(self) -> "SignerConfig":
+        _check_operator(self.operator, self.operator_key)
         _check_keys(self.operator_sets, self.bls_key)
         return self
 
@@ -225,6 +237,11 @@ class SignerConfig(StrictModel):
         if len(set(addresses)) < len(addresses):
             raise ValueError("state_machine, task_mailbox and reports must be different contracts")
         return self
+
+
+def _check_operator(operator: str | None, operator_key: KeyConfig | None) -> None:
+    if (operator is None) == (operator_key is None):
+        raise ValueError("set either operator (the operator's address) or operator_key")
 
 
 def _check_keys(operator_sets: tuple[OperatorSetConfig, ...], default_key: BlsKeyConfig | None) -> None:

@@ -108,7 +108,7 @@ async def run(
         readiness = Readiness(
             node.not_ready_reason,
             (*dependencies.checks, *own_checks),
-            node.io.missed_ticks.warnings,
+            lambda: [*node.io.outdated_peers.warnings(), *node.io.missed_ticks.warnings()],
         )
         exposition = MetricsExporter(
             COMMON, config, dependencies, readiness, partial(node.io.metrics.metric_families, node)
@@ -275,6 +275,8 @@ class AgentNode:
                 self.io.metrics.record_message(message)
                 self.io.spans.start_message_span(message, delivery.traceparent)
                 self.io.missed_phases.record_message(message.slot)
+                if isinstance(message, PhaseRequest):
+                    self.io.outdated_peers.record_request(message)
                 await self._dispatch(message, len(delivery.data))
             elif isinstance(message, ReportRequest):
                 self.io.metrics.record_message(message)

@@ -24,6 +24,7 @@ from agent.remote_deliveries import DestinationChains, WatchedChains
 from agent.report_reader import ReportReader
 from agent.self_check.missed_phases import MissedPhases
 from agent.self_check.missed_ticks import MissedTicks
+from agent.self_check.outdated_peers import OutdatedPeers
 from agent.self_check.workers import WorkerCheck
 from agent.signer.port import OperatorSigner, SigningHistory
 from agent.signer.queue import SigningQueue
@@ -51,7 +52,15 @@ from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.secrets.redaction import ConfinedText
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
-from messages.types import Attestation, Observation, PhaseRequest, Proposal, ReportRequest, TickCertificate
+from messages.types import (
+    SET_KEY_REVISION,
+    Attestation,
+    Observation,
+    PhaseRequest,
+    Proposal,
+    ReportRequest,
+    TickCertificate,
+)
 from messages.wire import encode
 
 ScheduleRequest = Callable[[PhaseRequest, float], None]
@@ -105,6 +114,7 @@ class NodeIO:
     conflicts: ProposalConflicts = field(default_factory=ProposalConflicts)
     missed_phases: MissedPhases = field(init=False)
     missed_ticks: MissedTicks = field(init=False)
+    outdated_peers: OutdatedPeers = field(default_factory=lambda: OutdatedPeers(loop_time))
     spans: AgentSpans = field(init=False)
     signing: NodeSigning = field(init=False)
     _publishing: set[bytes] = field(default_factory=set)
@@ -368,6 +378,8 @@ class NodeIO:
         """Publish a response. If an identical response is still being published, skip this one to spare a slow bus."""
         if isinstance(response, Observation):
             response = self.connections.handlers.keyed_ticks.attach_dropped(response)
+            response = replace(response, revision=SET_KEY_REVISION)
+            self.outdated_peers.record_observation(response)
         data = encode(response)
         if data not in self._publishing:
             self._publishing.add(data)

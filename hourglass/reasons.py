@@ -245,7 +245,13 @@ class Reason(Enum):
         "forged_observation", Fault.PEER,
         "An observation was not signed by its operator.",
         "The observation was forged, altered in transit, or signed with a key other than the operator's.",
-        "If this is your operator, compare `operator_key` with the registered address. Otherwise notify the AVS.",
+        "If this is your operator, check its keys with `hourglass doctor`. Otherwise notify the AVS.",
+    )
+    PEER_OUTDATED = (
+        "peer_outdated", Fault.PEER,
+        "A node of an earlier release cannot verify observations that are signed without the account key.",
+        "An operator has set `operator` instead of `operator_key`, and another node runs release 0.6.0 or earlier.",
+        "Ask the AVS to have the named nodes upgraded. Until then, an operator can set `operator_key`.",
     )
     REDUCER_FAILED = (
         "reducer_failed", Fault.AUTHOR,
@@ -546,8 +552,8 @@ class Reason(Enum):
     )
     KEY_IN_USE = (
         "key_in_use", Fault.OPERATOR,
-        "Another process on this host already signs with this key.",
-        "An agent was started twice, perhaps with two journals.",
+        "Another process on this host already signs with this key, or for this operator in this operator set.",
+        "An agent was started twice, perhaps with two journals, or two agents list the same operator set.",
         "Stop one of the agents and keep its journal: running two agents with one key can get the operator slashed.",
     )
     BUS_KEY_SHARED = (

@@ -315,7 +315,7 @@ SIGNED_OBSERVATION = record_codec(
     lambda observation: (observation.operator, observation.value, observation.signature),
     operator=ADDRESS,
     value=OBSERVED,
-    signature=ECDSA_SIGNATURE,
+    signature=bytes_codec_for_lengths(ECDSA_SIGNATURE_BYTES, ECDSA_SIGNATURE_BYTES + BLS_SIGNATURE_BYTES),
 )
 DEPENDENCY_RESULTS = list_codec(
     record_codec(

@@ -1,6 +1,6 @@
 """The messages between aggregators and agents: four request types, a tick certificate and three response types."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from hourglass.certificate.digests import SignedObservation, proposal_digest, series_proposal_digest
 from hourglass.certificate.phase_certificates import PhaseCertificate
@@ -17,6 +17,9 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     Round,
 )
+
+SET_KEY_REVISION = 1
+"""The revision of the protocol from which agents verify observations that are signed with an operator set's key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +52,10 @@ class PhaseRequest:
     round: Round | None = None
     """The round in which agents should sign the result of a speculative request. The field is present only after wrong
     predictions have used up earlier rounds. The default is the first speculative round.
+    """
+    outdated: tuple[Address, ...] | None = field(default=None, compare=False)
+    """The operators whose agents prevent a quorum, because they verify only observations that are signed with account
+    keys. The field is absent if the aggregator itself verifies no others. It is used only for warnings.
     """
 
 
@@ -149,6 +156,10 @@ class Observation:
     observation: SignedObservation
     dropped: str | None = None
     """An unsigned explanation of the invalid items that the operator left out of a keyed stream's tick."""
+    revision: int | None = field(default=None, compare=False)
+    """The revision of the protocol that the agent implements, which is unsigned. From revision 1, an agent verifies
+    observations that are signed with an operator set's key. Agents up to release 0.6.0 omit the field.
+    """
 
     @property
     def operator(self) -> Address:

@@ -99,6 +99,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "aggregator": ADDRESS,
             "certified": PHASE_CERTIFICATES,
             "round": optional_codec(UINT32_FIELD),
+            "outdated": optional_codec(list_codec(ADDRESS, MAX_OPERATORS)),
         },
     ),
     "report_request": (
@@ -156,6 +157,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "inputs_hash": WORD,
             "observation": SIGNED_OBSERVATION,
             "dropped": optional_codec(text_codec(MAX_DETAIL_CHARACTERS)),
+            "revision": optional_codec(UINT32_FIELD),
         },
     ),
     "attestation": (

@@ -17,6 +17,7 @@ from hourglass.certificate.digests import (
     series_proposal_digest,
 )
 from hourglass.certificate.ecdsa import address_of, sign_digest
+from hourglass.certificate.observations import ObservationKey
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, encode_bitmap
@@ -93,6 +94,18 @@ def operator_keys(number: int) -> OperatorKeys:
     """All that one of the operators signs with."""
     account = Account(OPERATORS[number], SECRETS[number])
     return OperatorKeys(account, {SET: LocalBlsSigner(KEYS[number], BACKEND)})
+
+
+def cold_keys(number: int) -> OperatorKeys:
+    """The keys of an operator whose node lacks the account key."""
+    return replace(operator_keys(number), identity=OPERATORS[number])
+
+
+def cold_observation(number: int, value: bytes) -> Observation:
+    """Operator `number`'s observation, signed without the account key."""
+    key = ObservationKey.derive(LocalBlsSigner(KEYS[number], BACKEND), OPERATORS[number], SET)
+    signature = key.sign(observation_digest(OBSERVATION_SLOT, SET, INPUTS, value))
+    return Observation(OBSERVATION_SLOT, SET, INPUTS, SignedObservation(OPERATORS[number], value, signature))
 
 
 def phase(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> PhaseDefinition:

@@ -7,7 +7,7 @@ import yaml
 
 from hourglass.testing.node_processes import NodeProcess
 
-MOVED = ("operator_key", "journal")
+MOVED = ("operator", "journal")
 SECRETS = ("file", "keystore", "password_file")
 
 

@@ -165,7 +165,9 @@ def journal_contents(
     past: Iterable[PrunedAttempt] = (),
 ) -> JournalContents:
     """Combine a journal's entries with its watermark and last heartbeat for export."""
-    return JournalContents(operator, journal.watermark, journal.last_heartbeat, entries, observations, past)
+    # The format has one watermark for all operator sets.
+    watermark = max([journal.watermark, *journal.set_watermarks.values()])
+    return JournalContents(operator, watermark, journal.last_heartbeat, entries, observations, past)
 
 
 def _parse_entry(entry: _Attestation, operator: Address) -> JournalEntry:

@@ -1,12 +1,12 @@
 """The interface to the journal, the slashing-protection database that records what the operator signed in each slot."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Protocol
 
 from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.workflow.identifiers import Attempt, ChainTime, Digest, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Attempt, ChainTime, Digest, ExecutionId, OperatorSetId, PhaseIndex
 from hourglass.workflow.series import MAX_TICKS
 from messages.types import Attestation, Observation
 
@@ -37,6 +37,11 @@ class SlotJournal(Protocol):
         """The chain time before which the journal may be incomplete. Attempts that started earlier get no new
         attestations.
         """
+        ...
+
+    @property
+    def set_watermarks(self) -> Mapping[OperatorSetId, ChainTime]:
+        """For each operator set, the chain time since which this journal has protected it without a gap."""
         ...
 
     @property
@@ -76,6 +81,12 @@ class SlotJournal(Protocol):
 
     def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Durably advance the heartbeat time and the watermark. Neither value ever decreases."""
+        ...
+
+    def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
+        """Durably replace the operator sets that the journal protects. A set that is new to it gets the watermark
+        `since`, because another journal may hold its earlier signatures.
+        """
         ...
 
     def transaction(self) -> AbstractContextManager[None]:

@@ -16,18 +16,20 @@ Three mechanisms prevent equivocation (double-signing) after an operational mist
 3. Watermark. The files cannot reveal that both were restored together or deleted. A running agent therefore writes the
    chain time to the journal every few seconds as a heartbeat. If the journal is new or its heartbeat is old at startup,
    the watermark is raised to the current chain time, and attempts that started earlier get no new attestations. Pruning
-   also raises the watermark (`agent.journal.pruning`).
+   also raises the watermark (`agent.journal.pruning`). An operator set that is new to the journal gets a watermark
+   of its own (`agent.journal.operator_sets`).
 """
 
 import os
 import sqlite3
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
+from agent.journal.operator_sets import CREATE_OPERATOR_SETS, plan_set_watermarks
 from agent.journal.port import RETAINED_TICKS, JournalEntry, PrunedAttempt
 from agent.journal.pruning import (
     CREATE_CHECKPOINTS,
@@ -141,6 +143,7 @@ class Journal:
     _transaction: _Transaction | None = None
     """The open transaction of the thread that holds the lock, if any."""
     _slots: SlotFilter = field(default_factory=SlotFilter)
+    _set_watermarks: Mapping[OperatorSetId, ChainTime] = field(default_factory=dict)
 
     @classmethod
     @contextmanager
@@ -193,6 +196,10 @@ class Journal:
             opened._may_have_pruned = has_pruned
             with _translate_storage_errors(path, sqlite3.Error):
                 opened._slots.add(connection.execute(PHASES))
+                opened._set_watermarks = {
+                    OperatorSetId(Address(avs), number): since
+                    for avs, number, since in connection.execute("SELECT * FROM operator_sets")
+                }
             yield opened
         finally:
             # Take the lock, because a cancelled caller's thread may still be using the journal. Closing the connection
@@ -212,6 +219,11 @@ class Journal:
         attestations.
         """
         return self._watermark
+
+    @property
+    def set_watermarks(self) -> Mapping[OperatorSetId, ChainTime]:
+        """For each operator set, the chain time since which this journal has protected it without a gap."""
+        return self._set_watermarks
 
     @property
     def last_heartbeat(self) -> ChainTime | None:
@@ -356,6 +368,22 @@ class Journal:
             pruning_watermark, changes = plan_pruning(self._connection, alive)
             self._may_have_pruned |= pruning_watermark > 0
             self._write_with_timestamps(alive, ChainTime(max(watermark, pruning_watermark)), *changes)
+
+    def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
+        """Durably replace the operator sets that the journal protects. A new set gets the watermark `since`."""
+
+        def read_signed_sets() -> Iterator[OperatorSetId]:
+            for avs, number in self._connection.execute("SELECT DISTINCT avs, set_number FROM attestations"):
+                yield OperatorSetId(Address(avs), number)
+
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
+            planned = plan_set_watermarks(self._set_watermarks, read_signed_sets(), operator_sets, since)
+            if planned != self._set_watermarks:
+                rows = [(bytes(avs), number, time) for (avs, number), time in planned.items()]
+                self._write(
+                    ("DELETE FROM operator_sets", [()]), ("INSERT INTO operator_sets VALUES (?, ?, ?)", rows)
+                )
+                self._set_watermarks = planned
 
     def record_all(
         self,
@@ -531,6 +559,7 @@ def _prepare_schema(connection: sqlite3.Connection) -> int:
         raise ValueError(f"the journal has schema {version}, but this release reads schema {SCHEMA_VERSION}")
     connection.execute(strip_strict_if_unsupported(CREATE_CHECKPOINTS))
     connection.execute(strip_strict_if_unsupported(CREATE_PRUNED_ATTEMPTS))
+    connection.execute(strip_strict_if_unsupported(CREATE_OPERATOR_SETS))
     (healthy,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if healthy != "ok":
         raise ValueError(f"the journal is damaged: {healthy}")

@@ -28,7 +28,7 @@ from agent.signer.wire import (
     encode_request,
     frame_length,
 )
-from hourglass.certificate.ecdsa import is_observation_authentic
+from hourglass.certificate.observations import authenticate_observation
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.errors import ConfigError, DecodeError, SignerError
@@ -148,8 +148,8 @@ class RemoteSigner:
             raise _invalid_response_error(
                 "The remote signer did not return this operator's observation for the requested slot"
             )
-        if not is_observation_authentic(
-            response.observation, slot, response.operator_set, response.inputs_hash
+        if not authenticate_observation(
+            response.observation, slot, response.operator_set, response.inputs_hash, unsigned.set_key
         ):
             raise _invalid_response_error("The remote signer's observation is not signed by this operator")
         return response

@@ -1,7 +1,13 @@
-"""File locks that allow only one process per signing key on a host. Two processes with one key could double-sign.
+"""File locks that keep two processes on a host from signing in the same slot.
 
-The journal has its own lock, but two processes could use one key with different journals. Each key therefore has a lock
-file named after its public key, which the OS releases when the process exits.
+The journal has its own lock, but two processes could have different journals. A process therefore takes two kinds of
+locks, which the OS releases when the process exits:
+
+- One per signing key, because slashing evidence is two signatures by one key. Earlier releases take these locks too.
+- One per chain, operator and operator set, because every slot belongs to one set. This lock also stops a second process
+  that has another key for the set, for example during a key rotation.
+
+The operator's account has no lock, so one operator can run a process for each of its AVSs.
 
 The locks do not protect across hosts. The journal's watermark covers a move to another host, but not two signers that
 run at the same time. Never run two signers with the same key.
@@ -10,15 +16,14 @@ run at the same time. Never run two signers with the same key.
 import fcntl
 import os
 import tempfile
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from hashlib import sha256
 from pathlib import Path
 
 from agent.signer.signer import OperatorKeys
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address
 
 LOCK_MODE = 0o1600
 """File mode of a lock file. The sticky bit exempts the file from systemd's cleanup of temporary files. Without the bit,
@@ -27,14 +32,13 @@ systemd would delete the lock file of an agent that has run for ten days.
 
 
 @contextmanager
-def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
-    """Lock all of the operator's keys for the duration of the context.
+def lock_keys(keys: OperatorKeys, chain_id: int, folder: Path | None = None) -> Iterator[None]:
+    """Lock the signing keys, and the operator's place in their operator sets, for the duration of the context.
 
     `folder` must be the same for all processes on the host, and defaults to the system's temporary directory. Raises
     ConfigError(KEY_IN_USE) if another process holds a lock, or INVALID_CONFIG if the folder does not exist.
     """
     names = {
-        f"account {keys.account.address}": bytes(keys.account.address),
         **{
             f"BLS key for {operator_set}": signer.public_key.g1.to_bytes()
             for operator_set, signer in keys.bls.items()
@@ -42,6 +46,12 @@ def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
         **{
             f"ECDSA key for {operator_set}": bytes(signer.address)
             for operator_set, signer in keys.ecdsa.items()
+        },
+        **{
+            f"operator {keys.operator} in {operator_set}": (
+                f"{chain_id}:{keys.operator.hex()}:{operator_set.key.hex()}".encode()
+            )
+            for operator_set in (*keys.bls, *keys.ecdsa)
         },
     }
     if not _lock_folder(folder).is_dir():
@@ -56,14 +66,14 @@ def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
         yield
 
 
-def get_lock_time(operator: Address, folder: Path | None) -> float | None:
-    """Return the Unix time at which a running process locked this operator's key, or None if no process holds it."""
-    path = _lock_path(bytes(operator), folder)
-    try:
-        os.kill(int(path.read_text("ascii")), 0)
-        return path.stat().st_mtime
-    except (OSError, ValueError):
-        return None
+def get_lock_time(public_keys: Iterable[bytes], folder: Path | None) -> float | None:
+    """Return the Unix time at which a running process locked one of these signing keys, or None if none is locked."""
+    for public in public_keys:
+        path = _lock_path(public, folder)
+        with suppress(OSError, ValueError):
+            os.kill(int(path.read_text("ascii")), 0)
+            return path.stat().st_mtime
+    return None
 
 
 def _lock_folder(folder: Path | None) -> Path:

@@ -27,7 +27,7 @@ async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> Asy
     Raises ConfigError(KEY_UNUSABLE), or SignerError if a remote key fails its test signature, so that an agent that
     cannot sign fails at startup.
     """
-    if config.operator_key is None:
+    if config.operator is None and config.operator_key is None:
         raise ConfigError(
             Reason.KEY_UNUSABLE, "The agent's keys are held by its remote signer: use the signer's settings."
         )
@@ -50,7 +50,7 @@ async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> Asy
             for set_config in config.operator_sets
         ]
         yield OperatorKeys(
-            await account(config.operator_key),
+            await account(config.operator_key) if config.operator_key else await operator_address(config),
             {
                 operator_set: await bls_signer(key)
                 for operator_set, set_config in set_configs
@@ -62,6 +62,15 @@ async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> Asy
                 if set_config.ecdsa_key is not None
             },
         )
+
+
+async def operator_address(config: AgentConfig | SignerConfig) -> Address:
+    """Return the operator's address. Only `operator_key` is opened, which raises as `open_keys` does."""
+    if config.operator_key is not None:
+        return (await open_account(config.operator_key)).address
+    address = config.signer.operator if isinstance(config, AgentConfig) and config.signer else config.operator
+    assert address is not None, "the settings were validated"
+    return Address.parse(address)
 
 
 async def _open_bls(key: BlsKeyConfig, backend: Backend, connections: ExitStack) -> BlsSigner:

@@ -47,6 +47,7 @@ async def open_local_signer(
     """
     with Journal.open(path) as journal:
         async with open_keys(config, backend) as keys:
-            journal.check_owner(keys.account.address)
-            with lock_keys(keys, config.key_locks):
+            journal.check_owner(keys.operator)
+            chain_id = config.chain.chain_id if isinstance(config, AgentConfig) else config.chain_id
+            with lock_keys(keys, chain_id, config.key_locks):
                 yield Signer(journal, keys)

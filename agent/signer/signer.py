@@ -19,6 +19,7 @@ import threading
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 import structlog
 
@@ -35,6 +36,7 @@ from hourglass.certificate.digests import (
     observation_digest,
 )
 from hourglass.certificate.ecdsa import EcdsaSigner
+from hourglass.certificate.observations import ObservationKey
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot, Slot, is_single_result_round
 from hourglass.chain.calls import Account
@@ -49,6 +51,8 @@ LOCK_STRIPES = 64
 blocks an unrelated slot.
 """
 
+Key = TypeVar("Key")
+
 log = structlog.get_logger(__name__)
 
 
@@ -56,12 +60,22 @@ log = structlog.get_logger(__name__)
 class OperatorKeys:
     """All of an operator's signing keys, local or remote."""
 
-    account: EcdsaSigner
-    """The key of the operator's address, used to sign observations."""
+    identity: Address | EcdsaSigner
+    """The operator's address, or the key of that address if the node holds it."""
     bls: Mapping[OperatorSetId, BlsSigner] = field(default_factory=dict)
     """The key for each BN254 operator set. A key can be registered only once, so each set has its own key."""
     ecdsa: Mapping[OperatorSetId, EcdsaSigner] = field(default_factory=dict)
     """The key for each ECDSA operator set."""
+
+    @property
+    def operator(self) -> Address:
+        """The operator's address."""
+        return self.identity if isinstance(self.identity, Address) else self.identity.address
+
+    @property
+    def account(self) -> EcdsaSigner | None:
+        """The key of the operator's address, which then signs observations. None if the account is cold."""
+        return None if isinstance(self.identity, Address) else self.identity
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
@@ -87,20 +101,23 @@ class Signer:
         compare=False,
     )
     """Striped locks that ensure that only one thread at a time signs in a slot."""
+    _observation_keys: dict[OperatorSetId, ObservationKey] = field(
+        default_factory=dict, repr=False, compare=False
+    )
     is_remote: bool = field(init=False, repr=False, compare=False)
     """True if any key is held by another process."""
 
     def __post_init__(self) -> None:
         keys = self._keys
         local = all(isinstance(key, LocalBlsSigner) for key in keys.bls.values()) and all(
-            isinstance(key, Account) for key in (keys.account, *keys.ecdsa.values())
+            isinstance(key, Account | Address) for key in (keys.identity, *keys.ecdsa.values())
         )
         object.__setattr__(self, "is_remote", not local)
 
     @property
     def operator(self) -> Address:
         """The operator's address."""
-        return self._keys.account.address
+        return self._keys.operator
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
@@ -129,6 +146,7 @@ class Signer:
         Attempts that started up to chain time `now` then get no new attestations; journaled attestations are still
         resent. Raises SignerError(JOURNAL_UNAVAILABLE).
         """
+        self.journal.record_operator_sets({*self._keys.bls, *self._keys.ecdsa}, ChainTime(now + 1))
         watermark = compute_startup_watermark(self.journal.last_heartbeat, now, trusted_s)
         self.journal.record_heartbeat_time(now, watermark or ChainTime(0))
         return watermark is not None
@@ -144,9 +162,26 @@ class Signer:
                 Reason.BELOW_WATERMARK, "The tick is too old: its entries have been pruned from the journal."
             )
         fields = unsigned.slot, unsigned.operator_set, unsigned.inputs_hash
-        signature = self._keys.account.sign(observation_digest(*fields, unsigned.value))
+        signature = self._observation_signer(unsigned).sign(observation_digest(*fields, unsigned.value))
         signed = SignedObservation(self.operator, unsigned.value, signature)
         return self.journal.record_observation(Observation(*fields, signed))
+
+    def _observation_signer(self, unsigned: UnsignedObservation) -> EcdsaSigner | ObservationKey:
+        keys, operator_set = self._keys, unsigned.operator_set
+        if keys.account is not None:
+            return keys.account
+        if unsigned.set_key is None:
+            raise SignerError(
+                Reason.SIGNER_REFUSED,
+                "The agent is of an earlier release, which accepts only observations that are signed with the "
+                "account key: upgrade the agent, or set `operator_key` for the signer.",
+            )
+        if isinstance(unsigned.set_key, Address):
+            return _require_key(keys.ecdsa, operator_set, CurveType.ECDSA)
+        if operator_set not in self._observation_keys:
+            key = _require_key(keys.bls, operator_set, CurveType.BN254)
+            self._observation_keys[operator_set] = ObservationKey.derive(key, self.operator, operator_set)
+        return self._observation_keys[operator_set]
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
         """Sign and journal a result, or return the journaled attestation if the same digest was signed before.
@@ -186,6 +221,12 @@ class Signer:
                 Reason.BELOW_WATERMARK,
                 f"The attempt started at {unsigned.began}, before the journal's watermark {self.journal.watermark}.",
             )
+        if unsigned.began < (since := self.journal.set_watermarks.get(unsigned.operator_set, 0)):
+            raise SignerError(
+                Reason.BELOW_WATERMARK,
+                f"The attempt started at {unsigned.began}, but this journal has recorded operator set "
+                f"{unsigned.operator_set} only since {since}.",
+            )
         if self.journal.is_pruned(unsigned.slot):
             # The attempt was signed before its reported start. A malicious endpoint could have obtained that signature,
             # and could now be trying to obtain a conflicting one.
@@ -218,18 +259,11 @@ class Signer:
                 raise SignerError(Reason.RESULT_SIGNED, detail)
 
     def _sign(self, digest: Digest, unsigned: UnsignedAttestation) -> Attestation:
-        keys, operator_set, with_bls = self._keys, unsigned.operator_set, unsigned.ecdsa_domain is None
-        if with_bls and operator_set in keys.bls:
-            signature = keys.bls[operator_set].sign(digest).to_bytes()
-        elif not with_bls and operator_set in keys.ecdsa:
-            signature = keys.ecdsa[operator_set].sign(digest)
+        keys, operator_set = self._keys, unsigned.operator_set
+        if unsigned.ecdsa_domain is None:
+            signature = _require_key(keys.bls, operator_set, CurveType.BN254).sign(digest).to_bytes()
         else:
-            curve = "BN254" if with_bls else "ECDSA"
-            raise SignerError(
-                Reason.KEY_MISSING,
-                f"Operator set {operator_set} requires {curve} signatures, but the signer has no such key for "
-                "this set.",
-            )
+            signature = _require_key(keys.ecdsa, operator_set, CurveType.ECDSA).sign(digest)
         return unsigned.with_signature(self.operator, signature)
 
     def _reject_equivocation(self, slot: Slot, signed: bytes, requested: bytes) -> None:
@@ -247,6 +281,16 @@ class Signer:
 
     def __repr__(self) -> str:
         return f"Signer({self.operator})"
+
+
+def _require_key(keys: Mapping[OperatorSetId, Key], operator_set: OperatorSetId, curve: CurveType) -> Key:
+    if operator_set not in keys:
+        raise SignerError(
+            Reason.KEY_MISSING,
+            f"Operator set {operator_set} requires {curve.name} signatures, but the signer has no such key for "
+            "this set.",
+        )
+    return keys[operator_set]
 
 
 def _compute_signing_digest(unsigned: UnsignedAttestation) -> Digest:

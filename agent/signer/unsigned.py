@@ -6,6 +6,7 @@ checker rejects anything else as a signer's argument, so no other module can req
 
 from dataclasses import dataclass
 
+from hourglass.certificate.observations import SetKey
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, ReferenceTimestamp
 from messages.types import Attestation
@@ -19,6 +20,8 @@ class UnsignedObservation:
     operator_set: OperatorSetId
     inputs_hash: InputsHash
     value: bytes
+    set_key: SetKey | None = None
+    """The operator's key in the attempt's table, whose type selects the curve. Agents up to release 0.6.0 omit it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ import msgpack
 
 from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from hourglass.bls.curve import COORDINATE_BYTES, G2_BYTES, G2Point
+from hourglass.certificate.observations import SetKey
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.errors import DecodeError
@@ -143,6 +145,21 @@ def _unpack_message(kind: type[Any]) -> FieldCodec:
     return FieldCodec(encode, unpack, bounded_bytes(MAX_MESSAGE_BYTES).schema)
 
 
+def _pack_set_key(key: SetKey) -> bytes:
+    return key.to_bytes() if isinstance(key, G2Point) else bytes(key)
+
+
+def _unpack_set_key(value: object) -> SetKey:
+    """Decode a key without validating the point. The signer only looks at the key's type."""
+    data = _SET_KEY_BYTES.unpack(value)
+    if len(data) == ADDRESS_BYTES:
+        return Address(data)
+    starts = range(0, G2_BYTES, COORDINATE_BYTES)
+    return G2Point(*(int.from_bytes(data[start : start + COORDINATE_BYTES], "big") for start in starts))
+
+
+_SET_KEY_BYTES = bytes_codec_for_lengths(ADDRESS_BYTES, G2_BYTES)
+SET_KEY = FieldCodec(_pack_set_key, _unpack_set_key, _SET_KEY_BYTES.schema)
 FLAG = FieldCodec(lambda value: value, _unpack_flag, {"type": "boolean"})
 TIME = integer_codec(LATEST_TIME)
 PUBLIC_KEY = record_codec(
@@ -160,7 +177,13 @@ REQUESTS: Tables = {
     "note": (HeartbeatRequest, {"now": TIME}),
     "observe": (
         UnsignedObservation,
-        {"slot": OBSERVATION_SLOT, "operator_set": OPERATOR_SET, "inputs_hash": WORD, "value": OBSERVED},
+        {
+            "slot": OBSERVATION_SLOT,
+            "operator_set": OPERATOR_SET,
+            "inputs_hash": WORD,
+            "value": OBSERVED,
+            "set_key": optional_codec(SET_KEY),
+        },
     ),
     "attest": (
         UnsignedAttestation,

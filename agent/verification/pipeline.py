@@ -37,6 +37,7 @@ from agent.series_checks import (
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
+from hourglass.certificate.observations import set_key_of
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
@@ -191,7 +192,7 @@ async def verify(
     if isinstance(snapshot, ReportSnapshot):
         return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
     return _issue_signing_permit(
-        message, snapshot if payload is None else replace(snapshot, payload=payload), io.signing
+        message, snapshot if payload is None else replace(snapshot, payload=payload), identity, io.signing
     )
 
 
@@ -265,7 +266,7 @@ async def _check_tick_signatures(
 
 
 def _issue_signing_permit(
-    message: Message, snapshot: ChainSnapshot, signing: SigningIO
+    message: Message, snapshot: ChainSnapshot, identity: Identity, signing: SigningIO
 ) -> SigningPermit[ChainSnapshot]:
     """Create the `SigningPermit` for a verified message.
 
@@ -289,7 +290,8 @@ def _issue_signing_permit(
                 if snapshot.is_speculative
                 else message.slot
             )
-            unsigned = UnsignedObservation(observed, view.operator_set, view.inputs_hash, b"")
+            set_key = set_key_of(snapshot.table, identity.operator)
+            unsigned = UnsignedObservation(observed, view.operator_set, view.inputs_hash, b"", set_key)
             return SigningPermit(snapshot, signing, _observation=unsigned)
         case _:
             return SigningPermit(snapshot, signing)

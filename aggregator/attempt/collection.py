@@ -26,10 +26,12 @@ from aggregator.attempt.events import (
     ProposedSeries,
     PublishRequest,
     PublishStreamValue,
+    RecordProblem,
 )
 from aggregator.attempt.proposer import Proposer
 from aggregator.attempt.responses import SlotResponses
 from aggregator.attempt.tree_recovery import TreeRecovery
+from hourglass.reasons import Reason
 from hourglass.workflow.series import keyed_plan_of
 from messages.types import Attestation, Proposal, SeriesProposal
 
@@ -82,7 +84,9 @@ class ResponseCollector(SlotResponses):
         # Send the request even with all observations present: after a restart, it recovers earlier attestations.
         if missing or self._proposer.proposal is None:
             wanted = missing if answered and len(missing) <= MAX_NAMED_RECIPIENTS else ()
-            effects += (PublishRequest(self.terms.build_request(self.slot, wanted)),)
+            outdated = self.blocking_agents
+            effects += tuple(RecordProblem(operator, Reason.PEER_OUTDATED, "") for operator in outdated)
+            effects += (PublishRequest(self.terms.build_request(self.slot, wanted, outdated)),)
         if self._proposer.proposal is not None:
             # Resend our proposal: agents also accept earlier rounds, and the current leader may be down.
             effects += (PublishRequest(self._proposer.proposal),)
@@ -94,7 +98,7 @@ class ResponseCollector(SlotResponses):
         if recovery is None:
             return (PublishStreamValue(decision),)
         proposed = own.observations if isinstance(own, Proposal) and own.slot == decision.slot else ()
-        if recovery.try_observations(proposed or recovery.expected or self.observations.values(), decision):
+        if recovery.try_observations(proposed or recovery.expected or self.chosen_observations, decision):
             return (PublishStreamValue(decision, recovery.tree),)
         self.timers.request_now(now)
         return ()

@@ -65,7 +65,7 @@ class Proposer:
                 if not self._is_observation_collection_done(responses, now):
                     return ()
                 if self._recovery is not None and not self._recovery.expected:
-                    self._recovery.expected = tuple(responses.observations.values())
+                    self._recovery.expected = responses.chosen_observations
             case AgreementMode.SERIES:
                 if series is None:
                     return ()
@@ -95,8 +95,7 @@ class Proposer:
         ):
             # Reuse the earlier observations: operators that signed that value will not sign another for this tick.
             return (SignProposal(responses.slot.in_round(round), previous_proposal.observations),)
-        chosen = tuple(responses.observations[operator] for operator in sorted(responses.observations))
-        return (SignProposal(responses.slot.in_round(round), chosen),)
+        return (SignProposal(responses.slot.in_round(round), responses.chosen_observations),)
 
     def _should_fail_over_early(self, responses: SlotResponses, current: Round) -> bool:
         """Return True if round 1 should begin before round 0 has timed out.
@@ -118,7 +117,7 @@ class Proposer:
         A quorum must have sent observations, and the grace period for the other operators must be over. A keyed
         stream may then wait longer for keys that lack a quorum, but never for an absent operator.
         """
-        if not responses.is_quorum(responses.observed_weight):
+        if not responses.can_propose:
             return False
         missing = responses.terms.table.members - responses.observations.keys()
         if missing and responses.presence is not None:
@@ -127,7 +126,7 @@ class Proposer:
             return False
         if missing and self._may_wait_for_keys:
             self._may_wait_for_keys = should_wait_for_keys(
-                responses.terms, responses.observations.values(), missing
+                responses.terms, responses.chosen_observations, missing
             ) and not responses.timers.has_key_grace_expired(now)
         return not missing or not self._may_wait_for_keys
 

@@ -1,11 +1,12 @@
 """Validates and records the operators' responses for one slot. Performs no I/O."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 from enum import Enum
 
 from aggregator.attempt.events import Candidate, Decision, Effects, RecordProblem, ReportEquivocation
+from aggregator.attempt.observation_choice import choose_observers
 from aggregator.attempt.pacing import SlotTimers
 from aggregator.attempt.presence import StreamPresence
 from aggregator.attempt.rounds import RoundSchedule
@@ -13,8 +14,8 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import read_signature
 from hourglass.certificate.digests import SignedObservation, message_hash
-from hourglass.certificate.ecdsa import is_observation_authentic
 from hourglass.certificate.evidence import Equivocation, build_statement, member_signing_key
+from hourglass.certificate.observations import SignedWith, authenticate_observation, set_key_of
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import Tally, TallyOutcome, quorum_reached
 from hourglass.errors import PointError
@@ -33,7 +34,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.observation_limits import observation_limit
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from messages.types import Attestation, Observation, Refusal
+from messages.types import SET_KEY_REVISION, Attestation, Observation, Refusal
 
 MAX_ACCUSATIONS = 4
 """Maximum number of double-signing checks per operator and slot.
@@ -85,6 +86,12 @@ class SlotResponses:
     """
     candidates: dict[Digest, Candidate] = field(default_factory=dict)
     """The slot and the result behind each digest in the tally."""
+    _with_set_key: set[Address] = field(default_factory=set)
+    """The operators whose observations are signed with their keys for the operator set."""
+    _outdated: set[Address] = field(default_factory=set)
+    """The operators that have observed, and whose agents verify only observations that are signed with account keys."""
+    _chosen: Set[Address] | None = None
+    """A cache of `chosen_observers`."""
     _last_signed: tuple[SignedContent, MessageHash, Digest] | None = None
     """A cache of the latest valid signed content and its hashes. Most operators sign the same content."""
     _accusation_counts: Counter[Address] = field(default_factory=Counter)
@@ -115,17 +122,20 @@ class SlotResponses:
         known = self.observations.get(operator)
         if reason is None and known is not None:
             reason = Reason.DUPLICATE if known.value == observation.value else Reason.CONFLICTING
-        if reason is None and not is_observation_authentic(
-            observation, slot, terms.operator_set, terms.inputs_hash
-        ):
-            reason = Reason.FORGED_OBSERVATION
-        if reason is None and len(observation.value) > observation_limit(
-            terms.phase, len(terms.table.operators)
-        ):
-            reason = Reason.OVERSIZED
         if reason is not None:
             return self.reject(operator, reason)
-        self.observations[operator] = observation
+        signed_with = authenticate_observation(
+            observation, slot, terms.operator_set, terms.inputs_hash, set_key_of(terms.table, operator)
+        )
+        if signed_with is None:
+            return self.reject(operator, Reason.FORGED_OBSERVATION)
+        if len(observation.value) > observation_limit(terms.phase, len(terms.table.operators)):
+            return self.reject(operator, Reason.OVERSIZED)
+        if signed_with is SignedWith.SET_KEY:
+            self._with_set_key.add(operator)
+        elif (message.revision or 0) < SET_KEY_REVISION:
+            self._outdated.add(operator)
+        self.observations[operator], self._chosen = observation, None
         self.rejections.pop(operator, None)
         return ()
 
@@ -334,6 +344,8 @@ class SlotResponses:
 
     def operator_problem_reason(self, operator: Address) -> Reason | None:
         """Return the reason code to display for the operator, or None if the operator has no problem."""
+        if operator in self._outdated and self.blocking_agents:
+            return Reason.PEER_OUTDATED
         return Reason.CONFLICTING if operator in self.double_signers else self.rejections.get(operator)
 
     def pending_operators(self) -> set[Address]:
@@ -360,6 +372,29 @@ class SlotResponses:
     def observed_weight(self) -> tuple[StakeWeight, ...]:
         """The total stake of the operators that sent observations, per stake weight type."""
         return self.terms.table.weight_of(self.observations.keys())
+
+    @property
+    def chosen_observers(self) -> Set[Address]:
+        """The operators whose observations this node would propose now."""
+        if self._chosen is None:
+            self._chosen = choose_observers(self.terms, self.observations, self._with_set_key, self._outdated)
+        return self._chosen
+
+    @property
+    def chosen_observations(self) -> tuple[SignedObservation, ...]:
+        """The observations that this node would propose now, by operator address."""
+        return tuple(self.observations[operator] for operator in sorted(self.chosen_observers))
+
+    @property
+    def can_propose(self) -> bool:
+        """True if the chosen observations reach the phase's threshold."""
+        return self.is_quorum(self.terms.table.weight_of(self.chosen_observers))
+
+    @property
+    def blocking_agents(self) -> tuple[Address, ...]:
+        """The operators whose outdated agents prevent a proposal, although a quorum has observed."""
+        is_blocked = self._outdated and not self.can_propose and self.is_quorum(self.observed_weight)
+        return tuple(sorted(self._outdated)) if is_blocked else ()
 
     def is_quorum(self, weights: Sequence[StakeWeight]) -> bool:
         """Return True if the stake weights reach the phase's threshold."""

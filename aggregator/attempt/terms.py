@@ -125,7 +125,9 @@ class AttemptContext:
         """
         return pace.turn_length_s(len(self.aggregators), left_s)
 
-    def build_request(self, slot: ObservationSlot, wanted: tuple[Address, ...] = ()) -> PhaseRequest:
+    def build_request(
+        self, slot: ObservationSlot, wanted: tuple[Address, ...] = (), outdated: tuple[Address, ...] = ()
+    ) -> PhaseRequest:
         """Build the request that asks operators to respond for `slot`.
 
         `wanted` lists the operators that should respond. An empty tuple means all operators.
@@ -142,4 +144,5 @@ class AttemptContext:
             aggregator=self.me,
             certified=self.certified,
             round=None if self.speculative_round == FIRST_SPECULATIVE_ROUND else self.speculative_round,
+            outdated=outdated,
         )

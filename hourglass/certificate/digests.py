@@ -49,6 +49,8 @@ OBSERVATION = keccak(
     b"Observation(bytes32 operatorSetKey,bytes32 executionId,uint32 phaseIndex,uint32 attempt,uint32 tick,"
     b"bytes32 inputsHash,bytes32 valueHash)"
 )
+OBSERVATION_KEY = keccak(b"ObservationKey(address operator,bytes32 operatorSetKey,address key)")
+OBSERVATION_SEED = keccak(b"ObservationSeed(address operator,bytes32 operatorSetKey)")
 PROPOSAL = keccak(
     b"Proposal(bytes32 operatorSetKey,bytes32 executionId,uint32 phaseIndex,uint32 attempt,uint32 tick,"
     b"uint32 round,bytes32 inputsHash,bytes32 observationsHash)"
@@ -103,7 +105,9 @@ class SignedObservation:
     operator: Address
     value: bytes
     signature: bytes
-    """The 65-byte signature (r ‖ s ‖ v) over `observation_digest`."""
+    """The 65-byte signature (r ‖ s ‖ v) over `observation_digest`. If an observation key signed, its 64-byte
+    authorization follows.
+    """
 
 
 def _encode_words(*words: Word) -> bytes:
@@ -265,13 +269,23 @@ def ecdsa_key_registration_digest(
     )
 
 
-# ── Digests signed by secp256k1 account keys (EIP-712) ────────────────────────────────────────────────
+def observation_key_digest(operator: Address, operator_set: OperatorSetId, key: Address) -> Digest:
+    """Return the digest with which a BLS key authorizes a secp256k1 key to sign the operator's observations."""
+    return Digest(_hash_words(OBSERVATION_KEY, operator, operator_set.key, key))
+
+
+def observation_seed_digest(operator: Address, operator_set: OperatorSetId) -> Digest:
+    """Return the digest whose BLS signature seeds the observation key. That signature is a secret."""
+    return Digest(_hash_words(OBSERVATION_SEED, operator, operator_set.key))
+
+
+# ── Digests signed by secp256k1 keys (EIP-712) ────────────────────────────────────────────────────────
 
 
 def observation_digest(
     slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash, value: bytes
 ) -> Digest:
-    """Return the EIP-712 digest of an observation, which the operator signs with its account key."""
+    """Return the EIP-712 digest of an observation. `hourglass.certificate.observations` lists who may sign it."""
     struct = _hash_words(
         OBSERVATION,
         operator_set.key,

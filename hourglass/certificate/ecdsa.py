@@ -8,10 +8,8 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Protocol
 
-from hourglass.certificate.digests import SignedObservation, observation_digest
-from hourglass.certificate.slots import ObservationSlot
 from hourglass.common.keccak import keccak
-from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest, InputsHash, OperatorSetId
+from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest
 
 try:
     from coincurve import PrivateKey, PublicKey
@@ -92,14 +90,6 @@ def recover_signers(digest: Digest, signatures: bytes) -> Iterator[Address | Non
 def address_of(secret: bytes) -> Address:
     """The address of a secret key."""
     return _public_key_to_address(public_key_of(secret))
-
-
-def is_observation_authentic(
-    observation: SignedObservation, slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash
-) -> bool:
-    """Return True if the observation is signed by its operator, for this slot and these inputs."""
-    digest = observation_digest(slot, operator_set, inputs, observation.value)
-    return recover_signer(digest, observation.signature) == observation.operator
 
 
 def _public_key_to_address(key: bytes) -> Address:

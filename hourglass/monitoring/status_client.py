@@ -53,6 +53,12 @@ def fetch_readiness(url: str, token: str = "") -> dict[str, dict[str, Any]]:
     return checks if isinstance(checks, dict) else {}
 
 
+def fetch_warnings(url: str) -> list[dict[str, Any]]:
+    """Fetch the problems that leave a node ready. Return an empty list if the node does not respond."""
+    warnings = _get_json(f"{url}/readyz", "", any_status=True).get("warnings")
+    return warnings if isinstance(warnings, list) else []
+
+
 def fetch_records(kind: str, url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
     """Return one section of an aggregator's records of the execution, or None if it does not respond."""
     records = _get_json(f"{url}/executions/0x{execution_id.hex()}", token).get(kind)

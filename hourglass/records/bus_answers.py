@@ -13,7 +13,7 @@ from math import inf
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certification import Entropy, Signature, find_invalid_signatures, read_signature
 from hourglass.certificate.digests import message_hash
-from hourglass.certificate.ecdsa import is_observation_authentic
+from hourglass.certificate.observations import authenticate_observation, set_key_of
 from hourglass.certificate.slots import tick_of
 from hourglass.errors import PointError
 from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informative, reason_by_code
@@ -124,10 +124,10 @@ def first_observations(attempt: PhaseAttempt, messages: Record) -> dict[Address,
             continue
         if len(message.observation.value) > observation_limit(attempt.phase, len(table.operators)):
             continue
-        is_signed_by_operator = is_observation_authentic(
-            message.observation, message.slot, message.operator_set, message.inputs_hash
-        )
-        if is_signed_by_operator and table.index_of(message.operator) is not None:
+        set_key = set_key_of(table, message.operator)
+        if set_key is not None and authenticate_observation(
+            message.observation, message.slot, message.operator_set, message.inputs_hash, set_key
+        ):
             found[message.operator] = message
     return found
 

@@ -29,7 +29,7 @@ from hourglass.certificate.certification import (
     verify_certificate_for_curve,
 )
 from hourglass.certificate.digests import definition_hash, inputs_hash, message_hash, workflow_id
-from hourglass.certificate.ecdsa import is_observation_authentic
+from hourglass.certificate.observations import authenticate_observation, set_key_of
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS, quorum_reached
 from hourglass.errors import HandlerError, PointError, RefusedError
 from hourglass.reasons import Reason
@@ -160,8 +160,9 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Verified
         match recorded.message:
             case Observation() as message if table.index_of(message.operator) is not None:
                 found.observations += 1
-                if not is_observation_authentic(
-                    message.observation, message.slot, message.operator_set, message.inputs_hash
+                set_key = set_key_of(table, message.operator)
+                if not authenticate_observation(
+                    message.observation, message.slot, message.operator_set, message.inputs_hash, set_key
                 ):
                     found.invalid.append(message.operator)
             case Attestation() as speculative if (

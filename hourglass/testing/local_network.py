@@ -323,6 +323,8 @@ def _build_agent(
         "egress": plan.access.write(folder),
         **({} if network_plan.sandbox is None else {"sandbox": dict(network_plan.sandbox)}),
     } | keys.write(folder, network.deployment)
+    # The agent does not read this key. It is for commands that act as the operator.
+    folder.write_secret("operator.key", keys.account.secret.hex())
     settings |= _tracing_settings(network_plan, plan.name)
     if plan.performer is not None:
         settings["performer"] = dict(plan.performer)

@@ -12,7 +12,7 @@ from hourglass.certificate.ecdsa_table import EcdsaOperator
 from hourglass.certificate.operator_table import Operator
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.task_rules import MAILBOX
-from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, StakeWeight
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId, StakeWeight
 
 UNUSED_PATH = os.devnull
 
@@ -38,7 +38,7 @@ def agent_settings(
     defaults = {
         "chain": chain,
         "bus": {},
-        "operator_key": {"file": UNUSED_PATH},
+        "operator": str(ZERO_ADDRESS),
         "bls_key": {"keystore": UNUSED_PATH},
         "journal": UNUSED_PATH,
         "operator_sets": [
@@ -66,11 +66,11 @@ def operator_table_rows(
     ]
     if any(operator_set in operator_keys.ecdsa for operator_keys, _ in staked):
         return [
-            EcdsaOperator(operator_keys.account.address, operator_keys.ecdsa[operator_set].address, weights)
+            EcdsaOperator(operator_keys.operator, operator_keys.ecdsa[operator_set].address, weights)
             for operator_keys, weights in staked
         ]
     public_keys = [operator_keys.bls[operator_set].public_key for operator_keys, _ in staked]
     return [
-        Operator(operator_keys.account.address, public.g1, public.g2, weights)
+        Operator(operator_keys.operator, public.g1, public.g2, weights)
         for (operator_keys, weights), public in zip(staked, public_keys, strict=True)
     ]

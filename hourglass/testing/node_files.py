@@ -85,7 +85,7 @@ class OperatorSecrets:
         return OperatorRegistration(self.account.address, self.bls, weights, ecdsa_keys)
 
     def write(self, folder: NodeFolder, deployment: Deployment) -> dict[str, Any]:
-        """Write the keys to files, and return the agent settings that refer to those files."""
+        """Write the signing keys to files, and return the agent settings that refer to those files."""
         password = secrets.token_hex(16)
         password_file = folder.write_secret("password", password)
         sets: list[dict[str, Any]] = []
@@ -96,8 +96,7 @@ class OperatorSecrets:
         for number, (operator_set, account) in enumerate(self.ecdsa.items(), start=1):
             ecdsa_key = {"file": folder.write_secret(f"ecdsa-{number}.key", account.secret.hex())}
             sets.append(_operator_set_settings(deployment, operator_set) | {"ecdsa_key": ecdsa_key})
-        operator_key = {"file": folder.write_secret("operator.key", self.account.secret.hex())}
-        return {"operator_key": operator_key, "operator_sets": sets}
+        return {"operator": str(self.account.address), "operator_sets": sets}
 
 
 def new_account() -> Account:
@@ -121,7 +120,7 @@ def operator_keys(
 ) -> OperatorKeys:
     """Generate one signing key per operator set, since a key can be registered only once."""
     return OperatorKeys(
-        account,
+        account.address,
         {operator_set: new_bls_key() for operator_set in sets if operator_set.number not in ecdsa_sets},
         {operator_set: new_account() for operator_set in sets if operator_set.number in ecdsa_sets},
     )

@@ -105,7 +105,7 @@ async def write_network(plan: RemoteNetworkPlan, chain: DevelopmentChain, folder
         writer.write_operator(name, keys)
     for name, account in aggregators.items():
         writer.write_aggregator(name, account)
-    writer.write_user()
+    writer.write_user(operators)
     return network
 
 
@@ -176,9 +176,11 @@ class _Writer:
             settings["console"] = {"token_file": token_file, "names": names}
         node.write_settings("aggregator.yaml", settings)
 
-    def write_user(self) -> None:
-        """Write the files for the `hourglass` command."""
+    def write_user(self, operators: Mapping[str, OperatorSecrets]) -> None:
+        """Write the files for the `hourglass` command, including the operators' account keys, which no node gets."""
         node = self._node_folder("user")
+        for name, keys in operators.items():
+            node.write_secret(f"{name}.key", keys.account.secret.hex())
         admin = self.network.deployment.admin
         settings = {
             "chain": self.chain,

@@ -69,4 +69,9 @@ def has_room_for_certificates(phase: PhaseDefinition, operators: int, sizes: Ite
     if not PLANS[phase.phase_type].observes:
         return True
     entries = operators * (observation_limit(phase, operators) + ENTRY_BYTES)
-    return FIXED_BYTES + entries + sum(size + CERTIFICATE_FRAMING_BYTES for size in sizes) <= PROPOSAL_BYTES
+    return entries <= room_for_observations(sizes)
+
+
+def room_for_observations(certificate_sizes: Iterable[int]) -> int:
+    """Return the bytes that remain for the entries of a proposal that carries certified results of these sizes."""
+    return PROPOSAL_BYTES - FIXED_BYTES - sum(size + CERTIFICATE_FRAMING_BYTES for size in certificate_sizes)

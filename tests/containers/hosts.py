@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import docker
+import yaml
+from account_keys import with_account_key
 from docker.models.containers import Container
 from effort import PATIENCE
 from testcontainers.core.container import DockerContainer
@@ -67,6 +69,8 @@ class Hosts:
             hosts = cls(folder, network)
             try:
                 hosts._start_world()
+                if release != "latest":
+                    hosts._hand_out_account_keys()
                 with ThreadPoolExecutor() as several:
                     list(several.map(hosts.start_server, (*SERVERS, SITE)))
                     list(several.map(partial(hosts.start_node, release=release), (*AGGREGATORS, *OPERATORS)))
@@ -105,6 +109,13 @@ class Hosts:
         self.written = asyncio.run(self._write(plan))
         if os.geteuid() == 0:
             chown_recursively(self.folder, NODE_USER)
+
+    def _hand_out_account_keys(self) -> None:
+        """Agents of the previous release need their operators' account keys."""
+        for name in OPERATORS:
+            (self.folder / "user" / f"{name}.key").rename(self.folder / name / "operator.key")
+            file, key = self.folder / name / "agent.yaml", Path("/etc/hourglass/operator.key")
+            file.write_text(yaml.safe_dump(with_account_key(yaml.safe_load(file.read_text()), key)))
 
     async def _write(self, plan: RemoteNetworkPlan) -> RemoteNetwork:
         async with DevelopmentChain.connect(self.url("chain", CHAIN_PORT)) as chain:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from account_keys import with_account_key
 from commands import run
 from e2e.test_publish import accepting, author_on
 from e2e.test_update import unpack
@@ -55,7 +56,7 @@ async def joined(ctx: Context) -> int:
 
 def without_releases(file: Path) -> str:
     """Write a copy of a settings file that earlier releases accept, and return its path."""
-    settings = yaml.safe_load(file.read_text())
+    settings = with_account_key(yaml.safe_load(file.read_text()), file.with_name("operator.key"))
     del settings["chain"]["releases"], settings["chain"]["guard"]
     settings.pop("egress", None)
     if "api" in settings:
@@ -64,6 +65,14 @@ def without_releases(file: Path) -> str:
     copy = file.with_name(f"old-{file.name}")
     copy.write_text(yaml.safe_dump(settings))
     return str(copy)
+
+
+async def restart_with_account_key(node: LocalNode) -> None:
+    await node.process.stop()
+    file = node.process.log.with_name("config.yaml")
+    settings = with_account_key(yaml.safe_load(file.read_text()), file.with_name("operator.key"))
+    file.write_text(yaml.safe_dump(settings))
+    await node.process.start()
 
 
 @asynccontextmanager
@@ -101,6 +110,8 @@ async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_refu
     with_copy = OperatorPlan("with-a-copy", 1, (f"{copy}:every",))
     async with author_on(tmp_path, *accepting(9), with_copy) as author, AsyncExitStack() as stack:
         network = author.play.network
+        # The old aggregator needs a quorum of observations that are signed with account keys.
+        await restart_with_account_key(network.agents[0])
         _, port = await stack.enter_async_context(downgraded(network.aggregators[0], old))
         agent_log, _ = await stack.enter_async_context(downgraded(network.agents[1], old))
         settings = yaml.safe_load(network.network_file.read_text())

@@ -50,7 +50,7 @@ def tell_agent(process: NodeProcess, cerberus: Cerberus, web3signer: Web3Signer,
             "plaintext": True,
         }
     }
-    Path(found["operator_key"]["file"]).unlink()
+    del found["operator"]
     found["operator_key"] = {"web3signer": {"url": web3signer.url, "address": str(node.account.address)}}
     path.write_text(yaml.safe_dump(found))
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from effort import PATIENCE
 from local_network_driver import Witness
 from system_tools import unavailable
@@ -61,6 +62,8 @@ ORDER = ("operator-1", "signer-1", "signer-2", "operator-2", "operator-3", "aggr
 """One agent is updated before its signer, another one after it."""
 SHORT = ("operator-3", "aggregator-1")
 """For each change: enough to see that old and new nodes complete phases together."""
+COLD = "operator-3"
+"""This operator removes its account key with the update, while nodes of the earlier release still run."""
 BETWEEN_S = 3.0
 """From the start of one execution to the next."""
 ANSWER_S = 300 * PATIENCE
@@ -73,6 +76,14 @@ def documented(beginning: str, told: Mapping[str, str]) -> list[str]:
         line = line.replace(path, here)
     program, *words = shlex.split(line)
     return [*PROGRAMS[program], *words]
+
+
+def remove_account_key(file: Path) -> None:
+    """Replace `operator_key` with `operator` in an agent's settings, and delete the key."""
+    settings = yaml.safe_load(file.read_text())
+    key = Path(settings.pop("operator_key")["file"])
+    file.write_text(yaml.safe_dump(settings | {"operator": str(address_of(bytes.fromhex(key.read_text())))}))
+    key.unlink()
 
 
 @dataclass
@@ -110,6 +121,8 @@ class OldNetwork:
         self.process.stdin.write(f"{name}\n".encode())
         assert (await self.process.stdout.readline()).decode().strip() == name
         kind, settings = name.partition("-")[0], self.told["settings"][name]
+        if name == COLD:
+            remove_account_key(Path(settings))
         paths = {f"{one}.yaml": settings for one in ("signer", "agent", "aggregator")}
         log = os.open(Path(self.told["folder"], f"{name}.new.log"), os.O_CREAT | os.O_WRONLY)
         started = await asyncio.create_subprocess_exec(

@@ -212,10 +212,10 @@ MUTANTS = (
     Mutant(
         "observations need no signature",
         "an aggregator can invent an operator's observation",
-        "hourglass/certificate/ecdsa.py",
-        "    return recover_signer(digest, observation.signature) == observation.operator",
-        "    return True",
-        test="tests/unit/certificate/test_certificate.py::test_an_observation_is_its_operator_s_for_one_slot_set_and_inputs",
+        "hourglass/certificate/observations.py",
+        "        if signer == observation.operator:",
+        "        if True:",
+        test="tests/unit/certificate/test_observations.py::test_a_cold_observation_is_bound_to_its_operator_set_slot_and_value",
     ),
     Mutant(
         "a proposal needs no quorum of observations",
@@ -229,8 +229,8 @@ MUTANTS = (
         "non-members may observe",
         "observations from outside the operator table are accepted",
         CHECKS,
-        "    if table.index_of(observation.operator) is None:\n        return Rejection(Reason.NOT_A_MEMBER, operator)\n    return reject_unless(\n        is_observation_authentic(",
-        "    return reject_unless(\n        table.index_of(observation.operator) is None\n        or is_observation_authentic(",
+        "    if set_key is None:\n        return Rejection(Reason.NOT_A_MEMBER, operator)",
+        "    if set_key is None:\n        return None",
         test="tests/unit/agent/test_duty.py::test_an_observation_by_somebody_outside_the_operator_table_is_refused",
     ),
     Mutant(

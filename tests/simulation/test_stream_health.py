@@ -115,7 +115,7 @@ def run(monkeypatch: pytest.MonkeyPatch) -> Run:
         start_agent, follow = DistantNetwork.start_agent, DistantNetwork._follow
 
         def start_own(network: DistantNetwork, keys: Any, _: Workflow, round_trip_s: float) -> None:
-            operators.append(keys.account.address)
+            operators.append(keys.operator)
             start_agent(network, keys, scene.workflow(next(numbers)), round_trip_s)
 
         def keep(network: DistantNetwork, node: AggregatorNode) -> None:

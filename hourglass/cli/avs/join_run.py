@@ -126,7 +126,7 @@ class JoinRun:
         self, core: Core, config: AgentConfig, exposures: dict[int, list[Exposure]], stack: AsyncExitStack
     ) -> Joining:
         keys = await stack.enter_async_context(open_keys(config, default_backend()))
-        operator, key_data = keys.account.address, {}
+        operator, key_data = keys.operator, {}
         for entry in self.sets:
             key = OperatorSetId(core.avs, entry.id)
             if key not in (keys.bls if entry.curve == "bn254" else keys.ecdsa):

@@ -18,6 +18,7 @@ from hourglass.secrets.files import write_secret
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.testing.nats_server import NatsServer
 from hourglass.testing.node_processes import NodeProcess
+from hourglass.workflow.identifiers import Address
 
 HASH_DIGITS = 8
 
@@ -104,9 +105,7 @@ def prepare_agents(
         settings: dict[str, Any] = {
             "chain": chain_settings(context, project),
             "bus": {"url": bus_url},
-            "operator_key": _account_settings(
-                context, executor.address, project.executor.operatorSetId, node_folder
-            ),
+            "operator": str(Address.parse(executor.address)),
             "journal": str((node_folder / "journal.sqlite").resolve()),
             # Keep key locks per node, because all DevKit networks share the same few keys.
             "key_locks": str(node_folder.resolve()),

@@ -107,7 +107,7 @@ def _changed_files(
             return list(status.get("changed_files", ()))
     if settings.reload or settings.signer is not None:
         return []
-    since = get_lock_time(keys.get().address, settings.key_locks)
+    since = get_lock_time((keys.get().public_keys or {}).values(), settings.key_locks)
     return [] if since is None else [path for path in files if Path(path).stat().st_mtime > since]
 
 

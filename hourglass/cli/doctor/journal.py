@@ -83,7 +83,7 @@ def check_disk_space(disk: os.statvfs_result) -> CheckResult:
 def _missing_journal_result(keys: OpenedResource[NodeKeys], key_locks: Path | None) -> CheckResult:
     is_running = (
         not isinstance(keys.outcome, HourglassError)
-        and get_lock_time(keys.outcome.address, key_locks) is not None
+        and get_lock_time((keys.outcome.public_keys or {}).values(), key_locks) is not None
     )
     if is_running:
         message = (

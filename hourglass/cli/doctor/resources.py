@@ -153,4 +153,4 @@ async def _open_keys(settings: Settings) -> AsyncIterator[NodeKeys]:
                 opening.__exit__(None, None, None)
         case operator:
             async with open_keys(operator, default_backend()) as keys:
-                yield NodeKeys(keys.account.address, keys.public_keys)
+                yield NodeKeys(keys.operator, keys.public_keys)

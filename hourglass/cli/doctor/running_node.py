@@ -14,8 +14,8 @@ from aggregator.stream_report import MAX_WARNINGS
 from hourglass.cli.doctor.resources import NodeResources, Settings
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
 from hourglass.errors import ConfigError
-from hourglass.monitoring.status_client import fetch_readiness, fetch_status
-from hourglass.reasons import Fault, reason_by_code
+from hourglass.monitoring.status_client import fetch_readiness, fetch_status, fetch_warnings
+from hourglass.reasons import Fault, Reason, reason_by_code
 from hourglass.records.stream_health import describe_problems
 
 
@@ -46,6 +46,9 @@ async def check_running_node(resources: NodeResources) -> AsyncIterator[CheckRes
         for result in islice(check_streams(status.get("streams", ()), names), MAX_WARNINGS):
             yield result
     else:
+        for warning in await asyncio.to_thread(fetch_warnings, url):
+            if warning["reason"] == Reason.PEER_OUTDATED.code:
+                yield warns(str(warning["says"]).partition(" → ")[0], Reason.PEER_OUTDATED)
         for result in check_own_ticks(status.get("streams", ())):
             yield result
 

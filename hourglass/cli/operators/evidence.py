@@ -6,13 +6,13 @@ from typing import Annotated, Any
 import typer
 
 from agent.config import AgentConfig
+from agent.signer.keys import operator_address
 from agent.signer.opening import open_signer
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.evidence import Equivocation, Statement, is_covered_by_commitment
 from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
 from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.chain.transactions.account import open_account
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument, parse_operator_set, read_file
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
@@ -187,8 +187,8 @@ async def _require_cross_round_support(contract: Judge) -> None:
 
 async def _resolve_operator_address(settings: AgentConfig) -> Address:
     """Return the agent's operator address. Raises SignerError if the remote signer is from an earlier release."""
-    if settings.operator_key is not None:
-        return (await open_account(settings.operator_key)).address
+    if settings.signer is None:
+        return await operator_address(settings)
     async with open_signer(settings, default_backend()) as signer:
         return signer.operator
 

@@ -6,7 +6,7 @@ wrapped. Each wrapper checks that the node is alive before and after every opera
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping
 from contextlib import AbstractContextManager, aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
@@ -19,7 +19,7 @@ from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryBus, MemoryDelivery
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.workflow.identifiers import ChainTime, Digest
+from hourglass.workflow.identifiers import ChainTime, Digest, OperatorSetId
 from messages.types import Attestation, Observation
 
 
@@ -249,6 +249,16 @@ class CrashableJournal:
     def last_heartbeat(self) -> ChainTime | None:
         """The last heartbeat time recorded in the journal on disk."""
         return self.disk.journal.last_heartbeat
+
+    @property
+    def set_watermarks(self) -> Mapping[OperatorSetId, ChainTime]:
+        """The operator sets' watermarks in the journal on disk."""
+        return self.disk.journal.set_watermarks
+
+    def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
+        """Record the operator sets that the journal protects. Raises SignerError after a crash."""
+        self._require_alive()
+        self.disk.journal.record_operator_sets(operator_sets, since)
 
     def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Record the heartbeat time and watermark, with crash points before and after the write."""

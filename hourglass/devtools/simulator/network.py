@@ -192,9 +192,9 @@ class SimulatedNetwork:
         keys = tuple(_derive_operator_keys(index) for index in range(plan.operators))
         for operator_set in operator_sets():
             ledger.publish_table(operator_set, operator_table_rows(operator_set, weights, keys))
-        disks = {operator_keys.account.address: Disk() for operator_keys in keys}
+        disks = {operator_keys.operator: Disk() for operator_keys in keys}
         honest = {
-            operator_keys.account.address: disks[operator_keys.account.address]
+            operator_keys.operator: disks[operator_keys.operator]
             for i, operator_keys in enumerate(keys)
             if i not in byzantine_indexes
         }
@@ -202,7 +202,7 @@ class SimulatedNetwork:
         checker = InvariantChecker(
             ledger,
             honest,
-            frozenset(keys[index].account.address for index in byzantine_indexes),
+            frozenset(keys[index].operator for index in byzantine_indexes),
             frozenset(
                 {RELAYER.address, *(submitters[index].address for index in byzantine_aggregator_indexes)}
             ),
@@ -210,7 +210,7 @@ class SimulatedNetwork:
         hub = MemoryHub(seeded_random(seed, "bus"))
         coalition = Coalition(
             ledger,
-            {keys[index].account.address: keys[index] for index in sorted(byzantine_indexes)},
+            {keys[index].operator: keys[index] for index in sorted(byzantine_indexes)},
             next((submitters[index] for index in byzantine_aggregator_indexes), None),
             Mutator(MESSAGE_CODECS, seeded_random(seed, "moves"), checker.counts.mutations),
             seeded_random(seed, "coalition"),
@@ -247,7 +247,7 @@ class SimulatedNetwork:
         for index, operator_keys in enumerate(keys):
             world.agents.append(
                 world._build_agent(
-                    index, operator_keys, disks[operator_keys.account.address], index in byzantine_indexes
+                    index, operator_keys, disks[operator_keys.operator], index in byzantine_indexes
                 )
             )
         for index, submitter in enumerate(submitters):
@@ -382,7 +382,7 @@ class SimulatedNetwork:
     def _build_agent(self, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool) -> SimulatedNode:
         name, is_committed = f"agent {index}", _is_committed_to_judge(self.seed, index)
         if is_committed:
-            self.checker.oracle.committed.add(keys.account.address)
+            self.checker.oracle.committed.add(keys.operator)
         adversary = None
         if is_byzantine:
             random = seeded_random(self.seed, f"lies of {name}")
@@ -410,14 +410,14 @@ class SimulatedNetwork:
             )
             config = _agent_config(self.destination_chain is not None, is_committed)
             handlers = Handlers(performer, config.handler_timeout_s)
-            self.checker.oracle.attach_values[keys.account.address] = handlers.keyed_ticks.attach_values
+            self.checker.oracle.attach_values[keys.operator] = handlers.keyed_ticks.attach_values
             connections = Connections(
                 chain, bus, signer, handlers, MemoryMailbox(chain), initiators=MemoryInitiators(chain)
             )
             await agent_node.run(config, connections, lambda up: setattr(node, "inner", up))
 
         node = self._build_node(name, live, disk, is_byzantine)
-        self.checker.oracle.fault_exposure[keys.account.address] = node.fault_exposure
+        self.checker.oracle.fault_exposure[keys.operator] = node.fault_exposure
         return node
 
     def _tamper_with_response(self, operator: ByzantineOperator, subject: str, data: bytes) -> Outgoing:
@@ -575,8 +575,9 @@ def operator_sets() -> tuple[OperatorSetId, ...]:
 @cache
 def _derive_operator_keys(index: int) -> OperatorKeys:
     on_bn254, on_ecdsa = operator_sets()
+    account = derive_account(f"operator {index}")
     return OperatorKeys(
-        derive_account(f"operator {index}"),
+        account if index % 2 else account.address,  # Every second operator keeps its account cold.
         {on_bn254: derive_bls_key(index)},
         {on_ecdsa: derive_account(f"ecdsa {index}")},
     )

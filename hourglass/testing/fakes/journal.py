@@ -1,12 +1,13 @@
 """In-memory fake of the agent's journal (the slashing-protection database), with the same guarantees."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 
+from agent.journal.operator_sets import plan_set_watermarks
 from agent.journal.port import RETAINED_TICKS, JournalEntry, PrunedAttempt
 from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.workflow.identifiers import ChainTime, Digest, Round, Tick
+from hourglass.workflow.identifiers import ChainTime, Digest, OperatorSetId, Round, Tick
 from messages.types import Attestation, Observation
 
 
@@ -20,6 +21,7 @@ class MemoryJournal:
     last_heartbeat: ChainTime | None = None
     _past: frozenset[PrunedAttempt] = frozenset()
     _latest_ticks: dict[PrunedAttempt, Tick] = field(default_factory=dict)
+    set_watermarks: dict[OperatorSetId, ChainTime] = field(default_factory=dict)
 
     def copy(self) -> "MemoryJournal":
         """Return an independent snapshot of the journal, to simulate a backup."""
@@ -31,6 +33,7 @@ class MemoryJournal:
             self.last_heartbeat,
             self._past,
             dict(self._latest_ticks),
+            dict(self.set_watermarks),
         )
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:
@@ -86,6 +89,12 @@ class MemoryJournal:
         """
         self.last_heartbeat = ChainTime(max(self.last_heartbeat or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
+
+    def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
+        """Replace the operator sets that the journal protects. A set that is new to it gets the watermark `since`."""
+        entries = (entry for rounds in self._attestations.values() for entry in rounds.values())
+        signed = (entry.attestation.operator_set for entry in entries)
+        self.set_watermarks = plan_set_watermarks(self.set_watermarks, signed, operator_sets, since)
 
     def transaction(self) -> AbstractContextManager[None]:
         """Return a no-op transaction context, since in-memory writes take effect immediately."""

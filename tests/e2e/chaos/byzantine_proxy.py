@@ -43,9 +43,7 @@ class ByzantineProxy:
         self._operator = ByzantineOperator(0, self._new_coalition(), self.random, self._count)
 
     def _new_coalition(self) -> Coalition:
-        return Coalition(
-            self._ledger, {self.keys.account.address: self.keys}, None, self._mutator, self.random
-        )
+        return Coalition(self._ledger, {self.keys.operator: self.keys}, None, self._mutator, self.random)
 
     def _count(self, step: str) -> None:
         if step in Tactic.__members__:

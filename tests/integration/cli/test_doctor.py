@@ -158,7 +158,7 @@ async def test_a_websocket_with_headers_is_as_good(
 
 async def test_a_signer_that_is_well_is_an_a(network: LocalNetwork) -> None:
     of_agent = yaml.safe_load((network.folder / "operator-1" / "config.yaml").read_text("utf-8"))
-    settings = {name: of_agent[name] for name in ("operator_key", "operator_sets", "journal")} | {
+    settings = {name: of_agent[name] for name in ("operator", "operator_sets", "journal")} | {
         "listen": {"socket": str(network.folder / "signer.socket")},
         "chain_id": of_agent["chain"]["chain_id"],
         "state_machine": of_agent["chain"]["state_machine"],
@@ -183,11 +183,12 @@ def wrong_password(settings: dict[str, Any], folder: Path) -> None:
 
 
 def stranger(settings: dict[str, Any], folder: Path) -> None:
+    del settings["operator"]
     settings["operator_key"] = {"file": str(folder / "user.key")}
 
 
 def absent_signer(settings: dict[str, Any], folder: Path) -> None:
-    for name in ("operator_key", "journal"):
+    for name in ("operator", "journal"):
         del settings[name]
     for one in settings["operator_sets"]:
         del one["bls_key"]
@@ -332,7 +333,7 @@ async def test_an_account_that_nobody_has_funded_or_listed_is_told(
 
 
 async def test_a_secret_that_everybody_may_read_is_a_warning(network: LocalNetwork) -> None:
-    secret = network.folder / "operator-1" / "operator.key"
+    secret = network.folder / "operator-1" / "password"
     secret.chmod(0o644)
     try:
         findings = await examined(network, NodeType.agent)

@@ -96,7 +96,7 @@ async def hurt_network() -> AsyncIterator[tuple[Stage, ExecutionId]]:
         members = OperatorSetId(network.ledger.home.avs, 1)
         signer = stage.node(7).connections.signer
         assert isinstance(signer, Signer)
-        another = OperatorKeys(signer._keys.account, {members: new_bls_key()})
+        another = OperatorKeys(signer._keys.identity, {members: new_bls_key()})
         stage.node(7).io.signing.signer = replace(signer, _keys=another)
         left = network.ledger.latest_block.state.tables[members][-1].operators
         network.ledger.publish_table(members, [one for one in left if one.address != who[8]])  # type: ignore[arg-type]

@@ -74,7 +74,8 @@ def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_redu
     found = evidence(PhaseType.COORDINATION)
     operator = Operator(found, run_handler=b"\x07", reduce=b"\x08")
     operator.hears(REQUEST)
-    unsigned = UnsignedObservation(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"\x07")
+    set_key = samples.TABLE.operators[0].pubkey_g2
+    unsigned = UnsignedObservation(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"\x07", set_key)
     assert operator.steps[-1] == ("observe", unsigned)
     operator.hears(PROPOSAL)
     assert operator.steps[-3:] == [

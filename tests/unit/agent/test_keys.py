@@ -91,7 +91,7 @@ async def test_each_set_has_its_key_wherever_it_is(folder: Path, cerberus: Cerbe
         {"number": 3, "ecdsa_key": {"file": folder / "ecdsa"}},
     ]
     async with open_keys(config(folder, sets, bls_key=keystore(folder)), MCL) as keys:
-        assert keys.account.address == address_of(OPERATOR)
+        assert keys.operator == address_of(OPERATOR)
         assert keys.bls[OperatorSetId(AVS, 1)].sign(DIGEST) == sign(LOCAL, DIGEST, MCL)
         assert keys.bls[OperatorSetId(AVS, 2)].sign(DIGEST) == sign(REMOTE, DIGEST, MCL)
         assert recover_signer(DIGEST, keys.ecdsa[OperatorSetId(AVS, 3)].sign(DIGEST)) == address_of(OF_SET)
@@ -118,7 +118,7 @@ async def test_an_operator_key_with_a_web3signer_signs_observations(folder: Path
         async with open_keys(
             config(folder, [{"number": 1}], bls_key=keystore(folder), operator_key=key), MCL
         ) as keys:
-            assert keys.account.address == address_of(OPERATOR)
+            assert keys.operator == address_of(OPERATOR)
         server.secrets = (OF_SET,)
         with pytest.raises(SignerError, match="no such account"):
             async with open_keys(

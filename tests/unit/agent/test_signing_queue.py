@@ -109,7 +109,7 @@ class HangingKey(CountingKey):
 
 async def test_a_key_in_another_process_holds_up_only_its_own_question(journal: Journal) -> None:
     key = HangingKey(LocalBlsSigner(samples.KEYS[0], samples.BACKEND))
-    signer = Signer(journal, OperatorKeys(samples.operator_keys(0).account, {samples.SET: key}))
+    signer = Signer(journal, OperatorKeys(samples.operator_keys(0).identity, {samples.SET: key}))
     queue = SigningQueue()
     signing = asyncio.create_task(attest(queue, signer, 0))
     assert await queue.submit(signer, signer.read_signed_history, samples.OBSERVATION_SLOT) == (None, ())

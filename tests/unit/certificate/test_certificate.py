@@ -1,6 +1,5 @@
 """Digests, tables, tallies, quorums and certificates: their laws."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -18,7 +17,7 @@ from hourglass.certificate.digests import (
     observation_digest,
     phase_message_hash,
 )
-from hourglass.certificate.ecdsa import is_observation_authentic, recover_signer, sign_digest
+from hourglass.certificate.ecdsa import recover_signer, sign_digest
 from hourglass.certificate.operator_table import merkle_levels, root_from_proof
 from hourglass.certificate.slots import ContractKind, Slot
 from hourglass.certificate.stake_tally import (
@@ -95,13 +94,7 @@ def test_any_bytes_as_a_signature_are_survived(signature: bytes) -> None:
     assert recover_signer(Digest(bytes(32)), signature) is None or len(signature) == 65
 
 
-def test_an_observation_is_its_operator_s_for_one_slot_set_and_inputs() -> None:
-    seen = samples.observation(0, 7)
-    assert is_observation_authentic(seen, samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS)
-    assert not is_observation_authentic(seen, samples.OBSERVATION_SLOT, samples.SET, InputsHash(bytes(32)))
-    assert not is_observation_authentic(
-        replace(seen, operator=samples.OPERATORS[1]), samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS
-    )
+def test_an_observation_s_digest_covers_its_fields() -> None:
     assert observation_digest(
         samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"a"
     ) != observation_digest(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"b")

@@ -10,9 +10,7 @@ config:
     url: tls://nats.example.org:4222
     nkey_seed_file: /etc/hourglass/secrets/bus.nk
     tls: {ca_file: /etc/hourglass/secrets/authority.pem}
-  operator_key:
-    file: /etc/hourglass/secrets/operator.json
-    password_file: /etc/hourglass/secrets/operator.password
+  operator: "0x3DC1ba7419117Ccb4ACD3ebF774Ca0c7ECE66Baa"
   bls_key:
     keystore: /etc/hourglass/secrets/operator.bls.json
     password_file: /etc/hourglass/secrets/bls.password

@@ -9,9 +9,7 @@ config:
     client_ca_file: /etc/hourglass/secrets/ca.crt
   chain_id: 1
   state_machine: "0x9fE46736679d2D9a65F0992F2272dE9f3c7fa6e0"
-  operator_key:
-    file: /etc/hourglass/secrets/operator.json
-    password_file: /etc/hourglass/secrets/operator.password
+  operator: "0x3DC1ba7419117Ccb4ACD3ebF774Ca0c7ECE66Baa"
   bls_key:
     keystore: /etc/hourglass/secrets/operator.bls.json
     password_file: /etc/hourglass/secrets/bls.password

@@ -21,7 +21,9 @@ from hourglass.certificate.digests import (
     message_hash,
     observation_digest,
 )
+from hourglass.certificate.ecdsa import EcdsaSigner
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable, certify_ecdsa
+from hourglass.certificate.observations import ObservationKey
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot, Slot, phase_slot
 from hourglass.certificate.stake_tally import quorum_reached
@@ -174,8 +176,12 @@ class Coalition:
         if keys is None:
             return signed
         slot = observation_slot_for(message.slot) if isinstance(message, Proposal) else message.slot
-        digest = observation_digest(slot, message.operator_set, message.inputs_hash, signed.value)
-        return replace(signed, signature=keys.account.sign(digest))
+        operator_set = message.operator_set
+        key: EcdsaSigner | ObservationKey | None = keys.account or keys.ecdsa.get(operator_set)
+        if key is None and operator_set in keys.bls:
+            key = ObservationKey.derive(keys.bls[operator_set], keys.operator, operator_set)
+        digest = observation_digest(slot, operator_set, message.inputs_hash, signed.value)
+        return signed if key is None else replace(signed, signature=key.sign(digest))
 
     def _re_sign_proposal(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
         if self.aggregator is None:

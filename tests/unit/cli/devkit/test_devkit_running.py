@@ -50,8 +50,7 @@ def test_each_executor_has_an_agent_with_its_own_keys(project: ProjectSettings, 
     assert [node.name for node in nodes] == ["executor-1", "executor-2", "executor-3"]
     for number, node in enumerate(nodes):
         config = load_settings(settings_of(node), AgentConfig)
-        assert config.operator_key is not None
-        assert str(load_account(config.operator_key).address) == OPERATORS[number]
+        assert (config.operator, config.operator_key) == (OPERATORS[number], None)
         (one,) = config.operator_sets
         assert (one.avs, one.number, one.ecdsa_key) == (AVS, 1, None)
         assert one.bls_key is not None
