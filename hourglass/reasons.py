@@ -1300,6 +1300,12 @@ class Reason(Enum):
         "The URL, or the target of a redirect, is not in the workflow's `hosts`.",
         "Add the host to `Workflow(..., hosts=[...])`.",
     )
+    HOST_NOT_ALLOWED = (
+        "host_not_allowed", Fault.OPERATOR,
+        "The operator does not allow requests to this host.",
+        "The host is not in the operator's `egress.allowed_hosts`, or the operator's proxy refuses it.",
+        "Add the host to `egress.allowed_hosts`, and to the proxy's rules.",
+    )
     HTTP_REQUEST_INVALID = (
         "http_request_invalid", Fault.AUTHOR,
         "The agent does not send this HTTP request.",
@@ -1315,8 +1321,8 @@ class Reason(Enum):
     HTTP_UNREACHABLE = (
         "http_unreachable", Fault.WORLD,
         "The agent could not connect to a handler's HTTP server.",
-        "The DNS lookup, the connection or the TLS handshake failed, so the request was not sent.",
-        "Check the host's name and certificate, and the operator's firewall.",
+        "The DNS lookup, the proxy, the connection or the TLS handshake failed, so the request was not sent.",
+        "Check the host's name and certificate, and the operator's firewall and `egress.proxy`.",
     )
     HTTP_FAILED = (
         "http_failed", Fault.WORLD,

@@ -1,18 +1,30 @@
 """The operator's policy for one author's HTTP requests."""
 
 import re
+from collections.abc import Iterable
+from contextlib import suppress
+from ipaddress import IPv6Address
+from urllib.parse import unquote
 
 from pydantic import Field, field_validator
 
 from hourglass.runtime.cpu_budget import DEFAULT_SHARE
 from hourglass.settings.secret_binding import SecretBinding, exact_hosts
 from hourglass.settings.types import FilePath, StrictModel
-from hourglass.workflow.declarations import MAX_PORT, is_secret_name
+from hourglass.workflow.declarations import MAX_PORT, is_host, is_secret_name
 from hourglass.workflow.http import MAX_REQUEST_BYTES
+from hourglass.workflow.permissions import overlap
 
 MIB = 1024 * 1024
 MOCK_ADDRESS = "127.0.0.1"
 MOCK_URL = re.compile(r"http://(?:127\.0\.0\.1|localhost):([1-9][0-9]{0,4})((?:/[A-Za-z0-9_.~-]*)*)")
+PROXY_URL = re.compile(
+    r"https?://(?:(?P<user>[\w.~%!$&*+;=-]+):(?P<password>[\w.~%!$&*+;=:-]*)@)?(?P<host>[^/@]+):(?P<port>\d{1,5})/?",
+    re.ASCII,
+)
+"""Matches a proxy's URL. Credentials may not contain the characters at which log redaction or `config check` would take
+the URL to end.
+"""
 
 
 def check_mock_hosts(mocks: dict[str, str]) -> dict[str, str]:
@@ -30,6 +42,29 @@ def check_mock_hosts(mocks: dict[str, str]) -> dict[str, str]:
     return checked
 
 
+def check_proxy(url: str | None) -> str | None:
+    """Return the URL unchanged. Raises ValueError, without quoting the URL, unless it names an HTTP proxy."""
+    if url is None:
+        return None
+    match = PROXY_URL.fullmatch(url)
+    if match is None or not _is_proxy_host(match["host"]) or not 0 < int(match["port"]) <= MAX_PORT:
+        raise ValueError(
+            "write the proxy as http://HOST:PORT or https://HOST:PORT, optionally with a percent-encoded "
+            "USER:PASSWORD@ before the host"
+        )
+    user, password = unquote(match["user"] or ""), unquote(match["password"] or "")
+    if ":" in user or not (user + password).isascii():
+        raise ValueError("use only ASCII in the proxy's user and password, and no colon in the user")
+    return url
+
+
+def _is_proxy_host(host: str) -> bool:
+    if host.startswith("[") and host.endswith("]"):
+        with suppress(ValueError):
+            return IPv6Address(host[1:-1]).scope_id is None
+    return host.isascii() and ":" not in host and is_host(host.lower().removesuffix("."))
+
+
 class SecretConfig(SecretBinding):
     """A secret that the agent inserts into a handler's requests. The handler receives only a placeholder."""
 
@@ -38,13 +73,22 @@ class SecretConfig(SecretBinding):
 
 
 class EgressConfig(StrictModel):
-    """The secrets, private hosts and limits for one author's `ctx.http` requests."""
+    """The secrets, hosts, proxy and limits for one author's `ctx.http` requests."""
 
     secrets: dict[str, SecretConfig] = Field(default={})
     """The secrets, by the names that workflows declare."""
     private_hosts: tuple[str, ...] = ()
     """Hosts that may have private or loopback addresses and may use plain HTTP, each as `host` or `host:port`. Without
     a port, every port is allowed. The workflow must also declare the host.
+    """
+    allowed_hosts: tuple[str, ...] | None = None
+    """The only public hosts that handlers and mirror downloads may reach, each as `host` or `host:port`. If unset,
+    handlers reach every host that their workflow declares.
+    """
+    proxy: str | None = Field(default=None, repr=False)
+    """The URL of an HTTP proxy for handlers' requests, mirrors and the package index, such as
+    `http://user:password@proxy.internal:3128`. The proxy resolves the names, so it must refuse private addresses.
+    Private hosts and mirrors are reached directly.
     """
     mock_hosts: dict[str, str] = Field(default={})
     """For development: maps a host to the URL of a mock server on 127.0.0.1. The mock server receives that host's
@@ -76,6 +120,18 @@ class EgressConfig(StrictModel):
 
     _check_mock_hosts = field_validator("mock_hosts")(check_mock_hosts)
     _check_private_hosts = field_validator("private_hosts")(exact_hosts)
+    _check_proxy = field_validator("proxy")(check_proxy)
+
+    def excluded_hosts(self, declared: Iterable[str]) -> list[str]:
+        """Return the declared hosts that `allowed_hosts` excludes on every port."""
+        if self.allowed_hosts is None:
+            return []
+        return [host for host in declared if not overlap([host], (*self.allowed_hosts, *self.private_hosts))]
+
+    @field_validator("allowed_hosts")
+    @classmethod
+    def _check_allowed_hosts(cls, hosts: tuple[str, ...] | None) -> tuple[str, ...] | None:
+        return hosts and exact_hosts(hosts)
 
     @field_validator("secrets")
     @classmethod

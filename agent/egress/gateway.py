@@ -69,7 +69,14 @@ class Gateway:
         for secret in secrets:
             self.secrets[secret.name], self._histories[secret.name] = secret, secret.history
         tls = None if config.ca_file is None else bounded_tls_context(config.ca_file)
-        self._guard = AddressGuard(config.private_hosts, resolve=resolve, tls=tls, allow_plain_http=True)
+        self._guard = AddressGuard(
+            config.private_hosts,
+            resolve=resolve,
+            tls=tls,
+            allow_plain_http=True,
+            allowed_hosts=config.allowed_hosts,
+            proxy=config.proxy,
+        )
         self._sender: Sender = sender or NetworkSender(self._guard, config.max_concurrent)
         if config.mock_hosts:
             self._sender = MockHostSender(config.mock_hosts, self._sender, config.max_concurrent)
@@ -135,6 +142,7 @@ class Gateway:
             raise RefusedError(
                 Reason.HOST_NOT_DECLARED, f"{host} (port {port}) is not in the workflow's `hosts`."
             )
+        self._guard.require_allowed(host, port)
         request = insert_secrets(request, partial(self._secret_for, request, permissions))
         # `admit` replaces a history's values rather than changing them, so a shallow copy keeps the current ones.
         request = replace(request, histories=tuple(map(replace, self._secrets_known_to(request))))

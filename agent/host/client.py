@@ -10,6 +10,7 @@ from itertools import count
 from typing import Any
 from weakref import WeakSet
 
+from agent.egress.request_log import RequestLog
 from agent.egress.requests import Response
 from agent.egress.secret_history import HistorySnapshot, SecretHistory
 from agent.egress.secrets import bind_secrets, refresh_secrets
@@ -85,6 +86,7 @@ class Host:
         refresh_secrets(self.secrets.values())
         self._share_secrets()  # an unchanged value may have new hosts or encodings
         self._handles = count()
+        self._request_log = RequestLog(name)
 
     def _describe(self) -> HostStart:
         chains = self._settings.chain, *self._settings.other_chains
@@ -112,9 +114,23 @@ class Host:
     async def aclose(self) -> None:
         """Stop the process. The requests in flight and all later ones fail."""
         await self.supervisor.close()
+        self._request_log.flush()
 
     async def perform(self, message: object, permissions: Permissions, deadline: float) -> Response:
-        """Perform a handler's request as `Gateway.perform` does. Raises RefusedError."""
+        """Perform a handler's request as `Gateway.perform` does, and log it. Raises RefusedError."""
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        result: Response | Reason | None = None
+        try:
+            result = await self._perform(message, permissions, deadline)
+            return result
+        except RefusedError as error:
+            result = error.reason
+            raise
+        finally:
+            self._request_log.record(message, permissions, result, clock() - began)
+
+    async def _perform(self, message: object, permissions: Permissions, deadline: float) -> Response:
         clock = asyncio.get_running_loop().time
         timeout_s = min(self._settings.egress.timeout_s, max(0.0, deadline - clock()))
         ends = clock() + timeout_s

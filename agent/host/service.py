@@ -49,8 +49,11 @@ class Service:
 
     @cached_property
     def _mirror_guard(self) -> AddressGuard:
+        egress = self._settings.egress
         try:
-            return create_mirror_guard(self._settings.private_mirrors, self._settings.egress.ca_file)
+            return create_mirror_guard(
+                self._settings.private_mirrors, egress.ca_file, egress.allowed_hosts, egress.proxy
+            )
         except ConfigError:
             raise _unusable_ca_file() from None
 
@@ -94,7 +97,8 @@ class Service:
     async def open_index(self, handle: int, url: str, accept: str) -> object:
         """Open a response of the package index. The agent always calls `close_index` afterwards."""
         stack = self._index_stacks[handle] = AsyncExitStack()
-        response = self._index_responses[handle] = await stack.enter_async_context(request_index(url, accept))
+        request = request_index(url, accept, self._settings.egress.proxy)
+        response = self._index_responses[handle] = await stack.enter_async_context(request)
         return response.status, response.content_type, response.url
 
     async def read_index(self, handle: int) -> bytes:

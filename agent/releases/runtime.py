@@ -39,7 +39,10 @@ class Downloader:
     """
 
     def __init__(self, config: CreatorConfig, store: BundleStore | None, host: Host | None = None) -> None:
-        self._guard = create_mirror_guard(config.private_mirrors, config.egress.ca_file)
+        egress = config.egress
+        self._guard = create_mirror_guard(
+            config.private_mirrors, egress.ca_file, egress.allowed_hosts, egress.proxy
+        )
         self._store, self._download = store, None if host is None else host.download_from_mirror
 
     async def download(self, announcement: Announcement, work: Work | None = None) -> bytes:

@@ -40,6 +40,7 @@ HANDLER_REASONS = frozenset(
         Reason.SECRET_IN_RESULT,
         Reason.SECRET_MISSING,
         Reason.ENDPOINT_MISSING,
+        Reason.HOST_NOT_ALLOWED,
     }
 )
 """Failures that show that the operator means to serve the workflow."""

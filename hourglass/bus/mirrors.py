@@ -20,13 +20,20 @@ bytes from using up the creator's CPU share.
 """
 
 
-def create_mirror_guard(private_mirrors: Iterable[str], ca_file: Path | None) -> AddressGuard:
+def create_mirror_guard(
+    private_mirrors: Iterable[str],
+    ca_file: Path | None,
+    allowed_hosts: Iterable[str] | None,
+    proxy: str | None,
+) -> AddressGuard:
     """Create the guard for one creator's mirrors. Raises ConfigError if `ca_file` is unusable.
 
     It ignores `egress.private_hosts`, because mirrors are requested before the operator has reviewed anything.
     """
     tls = None if ca_file is None else bounded_tls_context(ca_file)
-    return AddressGuard(private_mirrors, tls=tls, allow_plain_http=True)
+    return AddressGuard(
+        private_mirrors, tls=tls, allow_plain_http=True, allowed_hosts=allowed_hosts, proxy=proxy
+    )
 
 
 async def download_from_mirror(guard: AddressGuard, url: str, size: int) -> bytes | None:

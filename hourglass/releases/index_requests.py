@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 import aiohttp
+from yarl import URL
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
@@ -34,13 +35,27 @@ RequestIndex = Callable[[str, str], AbstractAsyncContextManager[IndexResponse]]
 
 
 @asynccontextmanager
-async def request_index(url: str, accept: str) -> AsyncIterator[IndexResponse]:
-    """Open the response to a GET request. Raises ReleaseError(INDEX_UNREACHABLE), also for a failed read."""
+async def request_index(
+    url: str, accept: str, default_proxy: str | None = None
+) -> AsyncIterator[IndexResponse]:
+    """Open the response to a GET request. Raises ReleaseError(INDEX_UNREACHABLE), also for a failed read.
+
+    The operator chooses the index, so the proxy variables apply. `default_proxy` is used if they name no proxy.
+    """
+
+    async def route(
+        request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+    ) -> aiohttp.ClientResponse:
+        # Decided again after each redirect: an internal index may redirect to a public file server.
+        if (proxy := proxy_for(str(request.url), default_proxy)) is not None:
+            request.update_proxy(URL(proxy), None, None)
+        return await send(request)
+
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=SILENCE_S, sock_read=SILENCE_S)
     try:
         async with (
             aiohttp.ClientSession(connector=BoundedConnector(), timeout=timeout) as session,
-            session.get(url, headers={"Accept": accept}, proxy=proxy_for(url)) as response,
+            session.get(url, headers={"Accept": accept}, middlewares=(route,)) as response,
         ):
             read = partial(response.content.read, CHUNK_BYTES)
             yield IndexResponse(response.status, response.content_type, str(response.url), read)
@@ -50,6 +65,8 @@ async def request_index(url: str, accept: str) -> AsyncIterator[IndexResponse]:
 
 def index_failure(error: Exception) -> ReleaseError:
     """Describe a failed request by the error's type only. The message may contain the URL with its credentials."""
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        return ReleaseError(Reason.INDEX_UNREACHABLE, f"The operator's proxy returned status {error.status}.")
     return ReleaseError(
         Reason.INDEX_UNREACHABLE, f"The request to the index failed with {type(error).__name__}."
     )

@@ -1,8 +1,10 @@
 """Prevents server-side request forgery (SSRF) through URLs that a workflow's author chooses.
 
 The guard checks each request's URL, including every redirect, and each address that DNS returns. The connection is
-opened to the very addresses that were checked, so DNS rebinding gains nothing. Proxies are never used, because a proxy
-would resolve the name itself.
+opened to the very addresses that were checked, so DNS rebinding gains nothing.
+
+A proxy resolves names itself, so with one the guard can check only the URL, and the proxy must refuse private
+addresses. The guard therefore uses only a proxy that it is given, and never one from the environment.
 """
 
 import asyncio
@@ -21,6 +23,8 @@ from yarl import URL
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.bounded_connector import BoundedConnector
+from hourglass.runtime.proxy import INTERNAL_NAME, send_through
+from hourglass.workflow.permissions import covers
 
 Resolve = Callable[[str], Awaitable[Sequence[str]]]
 """Returns the IP addresses of a host name. Raises OSError if the lookup fails."""
@@ -94,6 +98,8 @@ class AddressGuard:
         resolve: The DNS lookup. Default: the system's.
         tls: The TLS context that verifies servers. Default: the system trust store.
         allow_plain_http: Also allow `http://`, but only to `private_hosts`.
+        allowed_hosts: The only hosts, besides `private_hosts`, that sessions may reach. Default: any.
+        proxy: The URL of an HTTP proxy for all hosts except `private_hosts`. Their names are then not looked up.
 
     Raises:
         ConfigError: An entry of `private_hosts` is invalid.
@@ -106,11 +112,15 @@ class AddressGuard:
         resolve: Resolve | None = None,
         tls: ssl.SSLContext | None = None,
         allow_plain_http: bool = False,
+        allowed_hosts: Iterable[str] | None = None,
+        proxy: str | None = None,
     ) -> None:
         self._private_hosts = frozenset(map(parse_private_host, private_hosts))
         self._resolve = resolve or SystemResolver()
         self._tls = tls
         self._allow_plain_http = allow_plain_http
+        self._allowed_hosts = None if allowed_hosts is None else frozenset(allowed_hosts)
+        self._proxy = None if proxy is None else URL(proxy)
 
     def check_url(self, url: str | URL) -> URL:
         """Parse a URL and run the checks that need no DNS lookup.
@@ -139,9 +149,22 @@ class AddressGuard:
             raise _forbidden(f"The URL for {host} has the scheme {parsed.scheme[:16]!r}; expected 'https'.")
         if parsed.raw_user is not None or parsed.raw_password is not None:
             raise _forbidden(f"The URL for {host} contains a user name or password.")
-        if (literal := _ip_address_of(host)) is not None and not is_exempt and not is_public(literal):
+        if is_exempt:
+            return parsed
+        if (literal := _ip_address_of(host)) is not None and not is_public(literal):
             raise _forbidden(f"{host} is not a public address.")
+        if literal is None and self._proxy is not None and INTERNAL_NAME.fullmatch(host):
+            raise _forbidden(f"{host} is not a public name.")
         return parsed
+
+    def require_allowed(self, host: str, port: int | None) -> None:
+        """Raise RefusedError(HOST_NOT_ALLOWED) if `allowed_hosts` excludes this normalized host and port."""
+        if self._allowed_hosts is None or self._is_exempt(host, port):
+            return
+        if not covers(self._allowed_hosts, host, port):
+            raise RefusedError(
+                Reason.HOST_NOT_ALLOWED, f"{host} (port {port}) is not in the operator's `allowed_hosts`."
+            )
 
     async def addresses_of(self, host: str, port: int) -> list[IPv4Address | IPv6Address]:
         """Resolve a host name and check every address.
@@ -153,7 +176,10 @@ class AddressGuard:
         addresses = [ip_address(text) for text in dict.fromkeys(await self._resolve(host))]
         if not addresses:
             raise socket.gaierror(socket.EAI_NONAME, f"{host} has no address")
-        if not self._is_exempt(host.removesuffix("."), port) and not all(map(is_public, addresses)):
+        # Not an exemption in `check_url`, which would let authors send requests to the proxy's own port.
+        is_proxy = self._proxy is not None and (host, port) == (self._proxy.raw_host, self._proxy.port)
+        is_exempt = is_proxy or self._is_exempt(host.removesuffix("."), port)
+        if not is_exempt and not all(map(is_public, addresses)):
             raise _forbidden(f"{host} resolves to an address that is not public.")
         tried = addresses[:MAX_ADDRESSES]
         if len({address.version for address in tried}) == 1:
@@ -178,8 +204,12 @@ class AddressGuard:
             request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
         ) -> aiohttp.ClientResponse:
             # aiohttp does not pass IP literals to the resolver. It calls a middleware for each redirect too.
-            self.check_url(request.url)
-            return await send(request)
+            url = self.check_url(request.url)
+            host = host_of(url)
+            self.require_allowed(host, url.port)
+            if self._proxy is None or self._is_exempt(host, url.port):
+                return await send(request)
+            return await send_through(self._proxy, host, request, send)
 
         connector = BoundedConnector(
             self._tls,

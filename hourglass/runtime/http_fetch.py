@@ -94,15 +94,15 @@ async def _fetch(request: Request, silence_s: float, most_s: float, any_status: 
         raise ConnectionError(type(error).__name__) from None
 
 
-def proxy_for(url: str) -> str | None:
-    """Return the proxy that the environment variables set for this URL.
+def proxy_for(url: str, default: str | None = None) -> str | None:
+    """Return the proxy that the environment variables set for this URL, or else `default`. `no_proxy` applies to both.
 
     aiohttp's `trust_env` option is not used for this, because it would also send passwords from ~/.netrc.
     """
     from urllib.request import getproxies, proxy_bypass
 
     parts = urlsplit(url)
-    proxy = getproxies().get(parts.scheme)
+    proxy = getproxies().get(parts.scheme, default)
     if proxy is None or proxy_bypass(parts.netloc.rpartition("@")[2]):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"

@@ -32,10 +32,12 @@ async def check_workflows(resources: NodeResources) -> AsyncIterator[CheckResult
     settings = resources.settings
     if not isinstance(settings, AgentConfig) or not settings.workflows:
         return
-    loaded, files, secret_problems, chains = await _load_workflows(settings)
+    loaded, files, secret_problems, chains, hosts = await _load_workflows(settings)
     yield passes(f"{', '.join(settings.workflows)}: loaded.")
     for name, problem in secret_problems.items():
         yield fails(f"The secret {name} is missing. {problem}", Reason.SECRET_MISSING, about=name)
+    for host in settings.egress.excluded_hosts(sorted(hosts)):
+        yield warns(f"Requests to {host} will fail.", Reason.HOST_NOT_ALLOWED, about=host)
     for chain_id in sorted(chains - settings.chain_ids):
         yield fails(f"Chain {chain_id} has no endpoint.", Reason.ENDPOINT_MISSING, about=f"chain {chain_id}")
     changed = await asyncio.to_thread(_changed_files, settings, resources.keys, files)
@@ -68,8 +70,8 @@ async def check_workflows(resources: NodeResources) -> AsyncIterator[CheckResult
 
 async def _load_workflows(
     settings: AgentConfig,
-) -> tuple[frozenset[bytes], tuple[str, ...], dict[str, str], set[int]]:
-    """Load the workflows. Return their definition hashes, files, missing secrets and chains. Raises ConfigError."""
+) -> tuple[frozenset[bytes], tuple[str, ...], dict[str, str], set[int], set[str]]:
+    """Return the workflows' definition hashes, files, missing secrets, chains and hosts. Raises ConfigError."""
     try:
         async with open_workflows(
             settings.workflows,
@@ -83,11 +85,12 @@ async def _load_workflows(
             problems = {
                 name: cause for egress in egresses for name, cause in egress.secret_problems().items()
             }
-            if any(egress.permissions.hosts for egress in egresses):
+            hosts = {host for egress in egresses for host in egress.permissions.hosts}
+            if hosts:
                 await probe_host()
             files = tuple(path for performer in performers for path in performer.files)
             chains = {chain for each in performers for own in each.workflow_chains.values() for chain in own}
-            return definitions, files, problems, chains
+            return definitions, files, problems, chains, hosts
     except ExceptionGroup as group:
         # Raise only the group's first error, which is the one that cancelled the other tasks.
         raise _first_error(group) from None

@@ -5,6 +5,7 @@ import shutil
 from collections.abc import AsyncIterator, Iterator, Sequence
 
 from agent.config import AgentConfig
+from agent.egress.config import EgressConfig
 from agent.releases.config import ReleasesConfig
 from agent.releases.policy import WAITING
 from agent.releases.seal import BYTES_PER_INODE
@@ -30,6 +31,8 @@ async def check_releases(resources: NodeResources) -> AsyncIterator[CheckResult]
     if not isinstance(settings, AgentConfig) or settings.releases is None:
         return
     yield _check_directory(settings.releases)
+    for result in _check_egress(settings.egress, settings.releases):
+        yield result
     known = await read_releases(settings, resources.chain.get())
     yield passes(
         f"Accepted creators: {len(settings.releases.creators)}. Announced releases: {len(known)}.",
@@ -92,6 +95,18 @@ def _check_operator_sets(settings: AgentConfig, setting: ReleasesConfig) -> Iter
                 advice=f"Correct the creator's `operator_sets`. The agent serves {', '.join(served)}.",
                 about=f"operator sets of {creator.address}",
             )
+
+
+def _check_egress(local: EgressConfig, setting: ReleasesConfig) -> Iterator[CheckResult]:
+    """Warn of restrictions that an operator could take for agent-wide ones."""
+    for creator in setting.creators:
+        for name in ("proxy", "allowed_hosts"):
+            if getattr(local, name) is not None and name not in creator.egress.model_fields_set:
+                yield warns(
+                    f"The top-level `egress.{name}` does not apply to this creator's releases.",
+                    advice=f"Set `{name}` in the creator's `egress` too, or set it to null there.",
+                    about=f"{name} of {creator.address}",
+                )
 
 
 def _check_states(known: Sequence[KnownRelease]) -> Iterator[CheckResult]:

@@ -241,13 +241,17 @@ def _verdict(release: ReleaseReport, old: Bundle | None, new: Bundle) -> str:
             else "No earlier accepted release is available, so everything is shown as new.",
             f"NEW PERMISSIONS: {', '.join(added)}" if added else "No new hosts, secrets or dependencies.",
             *([f"Waiting: {escaped(cause)}"] if cause else []),
-            *(_missing_settings(release) if isinstance(release, KnownRelease) else []),
+            *(_missing_settings(release, new) if isinstance(release, KnownRelease) else []),
         )
     )
 
 
-def _missing_settings(release: KnownRelease) -> list[str]:
+def _missing_settings(release: KnownRelease, bundle: Bundle) -> list[str]:
     return [
+        *(
+            f"Host {host} is not in `egress.allowed_hosts`, so requests to it will fail."
+            for host in release.creator.egress.excluded_hosts(bundle.manifest.hosts)
+        ),
         *(f"Secret {name} is missing. {cause}" for name, cause in release.secret_problems.items()),
         *(f"Chain {chain_id} has no endpoint. Add it to `chains`." for chain_id in release.missing_chains),
     ]

@@ -817,7 +817,9 @@ async def test_refusal_of_a_release_confirms_no_guess(world: World, tmp_path: Pa
 
 
 async def test_policy_in_the_operators_guide_works(world: World) -> None:
-    (block,) = blocks("docs/operators/secrets-and-egress.md", "yaml")
+    block, *others = blocks("docs/operators/secrets-and-egress.md", "yaml")
+    for other in others:
+        EgressConfig.model_validate(yaml.safe_load(other))
     policy = yaml.safe_load(block.replace("indexer.internal:8080", "prices.example.com"))
     policy["secrets"]["PRICE_KEY"]["file"] = world.file
     policy["secrets"]["LLM_KEY"]["file"] = world.file.with_name("absent")

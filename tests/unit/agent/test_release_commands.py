@@ -13,12 +13,14 @@ from unittest.mock import AsyncMock
 import pytest
 from release_samples import release
 
+from agent.egress.config import EgressConfig
 from agent.egress.gateway import Gateway
-from agent.releases.config import CreatorConfig
+from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder, write_atomically
 from agent.releases.policy import Decision
 from hourglass.chain.releases import Announcement
 from hourglass.cli.common.output import Format
+from hourglass.cli.doctor.releases import _check_egress
 from hourglass.cli.nodes import agent_releases, release_review
 from hourglass.errors import ConfigError
 from hourglass.testing.fakes.store import MemoryStore
@@ -32,7 +34,8 @@ pytestmark = pytest.mark.timeout(60)
 @pytest.fixture(params=["malformed mirror", "stalled download"])
 def folder(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CreatorFolder:
     """A creator's folder that has NEW's bundle. OLD's cannot be downloaded."""
-    folder, creator = CreatorFolder(tmp_path, ALICE), CreatorConfig(address=str(ALICE), delay_s=100)
+    folder, egress = CreatorFolder(tmp_path, ALICE), EgressConfig(allowed_hosts=("old.example",))
+    creator = CreatorConfig(address=str(ALICE), delay_s=100, egress=egress)
     write_atomically(folder.bundle_file(NEW.digest), NEW.data)
     announced = [
         Announcement(ALICE, "p", bundle.digest, len(bundle.data), ("https://[]@/",), ChainTime(1))
@@ -70,6 +73,23 @@ async def test_unavailable_baseline_does_not_block_the_review(
     folder.write_decision(OLD.digest, Decision.APPROVED)
     await agent_releases.review(NEW.digest.hex(), None, None, Format.json)
     assert json.loads(capsys.readouterr().out)["compared_with"] is None
+
+
+@pytest.mark.usefixtures("folder")
+async def test_review_names_a_host_that_the_operator_excludes(capsys: pytest.CaptureFixture[str]) -> None:
+    await agent_releases.review(NEW.digest.hex(), None, None, Format.table)
+    assert "Host new.example is not in `egress.allowed_hosts`" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("egress", "warned"), [({}, ["proxy", "allowed_hosts"]), ({"proxy": None, "allowed_hosts": []}, [])]
+)
+def test_doctor_warns_that_a_creator_inherits_no_restriction(egress: object, warned: list[str]) -> None:
+    local = EgressConfig(proxy="http://proxy.internal:3128", allowed_hosts=())
+    creators = [{"address": str(ALICE), "egress": egress}]
+    setting = ReleasesConfig.model_validate({"directory": "releases", "creators": creators})
+    assert [result.about.split()[0] for result in _check_egress(local, setting)] == warned
+    assert not list(_check_egress(EgressConfig(), setting))
 
 
 async def test_release_that_nobody_could_read_is_no_baseline(folder: CreatorFolder) -> None:

@@ -93,3 +93,15 @@ def test_plain_http_needs_both_the_option_and_a_private_host() -> None:
 def test_invalid_private_host_is_a_config_error(entry: str) -> None:
     with pytest.raises(ConfigError, match="expected HOST or HOST:PORT"):
         AddressGuard([entry])
+
+
+@pytest.mark.parametrize(
+    "host",
+    ["localhost", "vault", "Vault.", "a.localhost", "db.corp.internal", "db.team.svc", "db.cluster.local"],
+)
+def test_internal_name_is_not_left_to_a_proxy_to_resolve(host: str) -> None:
+    proxy = "http://proxy.internal:3128"
+    with pytest.raises(RefusedError, match="not a public name"):
+        AddressGuard(proxy=proxy).check_url(f"https://{host}/")
+    AddressGuard([host], proxy=proxy).check_url(f"https://{host}/")
+    AddressGuard(proxy=proxy).check_url(f"https://{host.rstrip('.')}.example.test/")
