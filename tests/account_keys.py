@@ -1,7 +1,11 @@
-"""Settings for nodes of releases up to 0.6.0, which need the operator's account key."""
+"""Settings with the operator's account key, which nodes of releases up to 0.6.0 need."""
 
 from pathlib import Path
 from typing import Any
+
+import yaml
+
+from hourglass.testing.local_network import LocalNode
 
 
 def with_account_key(settings: dict[str, Any], key: Path) -> dict[str, Any]:
@@ -10,3 +14,10 @@ def with_account_key(settings: dict[str, Any], key: Path) -> dict[str, Any]:
         return settings
     others = {name: value for name, value in settings.items() if name != "operator"}
     return others | {"operator_key": {"file": str(key)}}
+
+
+def use_account_key(agent: LocalNode) -> None:
+    """Make a local network's agent sign observations with its account key, from its next start."""
+    file = agent.process.log.with_name("config.yaml")
+    settings = with_account_key(yaml.safe_load(file.read_text()), file.with_name("operator.key"))
+    file.write_text(yaml.safe_dump(settings))

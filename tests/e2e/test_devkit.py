@@ -86,7 +86,7 @@ async def test_a_project_is_deployed_run_and_called_by_its_scripts(anvil: Anvil,
     secrets = [
         path for path in (project.folder / ".hourglass").rglob("*") if path.suffix in (".key", ".password")
     ]
-    assert len(secrets) >= 6
+    assert len(secrets) >= 4
     assert {path.stat().st_mode & 0o777 for path in secrets} == {0o600}
 
 

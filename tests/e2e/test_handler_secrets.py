@@ -5,12 +5,13 @@ import base64
 import json
 from pathlib import Path
 
+from account_keys import use_account_key
 from foreign_performer import command
 from local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.execution import ExecutionStatus
 
@@ -51,7 +52,12 @@ async def test_no_secret_of_a_handler_reaches_the_bus_a_log_or_a_signature(
         OperatorPlan("python", {1: 1}, (python,), environment | {"SOURCE_API_KEY": f"{KEYS['python']}\n"}),
         OperatorPlan("grpc", {2: 1}, (), performer=performer),
     )
-    async with start_local(NetworkPlan(operators, (1, 2), pace={"solicit_s": 0.5})) as network:
+
+    async def prepare(network: LocalNetwork) -> None:
+        use_account_key(network.agents[0])  # It is the only key that lies unencrypted in a file.
+
+    plan = NetworkPlan(operators, (1, 2), pace={"solicit_s": 0.5})
+    async with start_local(plan, prepare=prepare) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from account_keys import with_account_key
+from account_keys import use_account_key, with_account_key
 from commands import run
 from e2e.test_publish import accepting, author_on
 from e2e.test_update import unpack
@@ -67,14 +67,6 @@ def without_releases(file: Path) -> str:
     return str(copy)
 
 
-async def restart_with_account_key(node: LocalNode) -> None:
-    await node.process.stop()
-    file = node.process.log.with_name("config.yaml")
-    settings = with_account_key(yaml.safe_load(file.read_text()), file.with_name("operator.key"))
-    file.write_text(yaml.safe_dump(settings))
-    await node.process.start()
-
-
 @asynccontextmanager
 async def downgraded(node: LocalNode, source: Path) -> AsyncIterator[tuple[Path, str]]:
     """Restart a node with the code in `source`, and yield its log file and the rest of its `ready` line."""
@@ -111,7 +103,9 @@ async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_refu
     async with author_on(tmp_path, *accepting(9), with_copy) as author, AsyncExitStack() as stack:
         network = author.play.network
         # The old aggregator needs a quorum of observations that are signed with account keys.
-        await restart_with_account_key(network.agents[0])
+        await network.agents[0].process.stop()
+        use_account_key(network.agents[0])
+        await network.agents[0].process.start()
         _, port = await stack.enter_async_context(downgraded(network.aggregators[0], old))
         agent_log, _ = await stack.enter_async_context(downgraded(network.agents[1], old))
         settings = yaml.safe_load(network.network_file.read_text())

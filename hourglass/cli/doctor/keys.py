@@ -21,6 +21,7 @@ from hourglass.settings.loading import referenced_files
 
 CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
 """The settings that hold the paths of this node's TLS certificates."""
+COLD_NOTE = ". No account key: nodes of release 0.6.0 or earlier do not count this node's observations."
 DAY_S = 86_400
 EXPIRY_WARNING_S = 14 * DAY_S
 """The check warns if a TLS certificate expires within this many seconds. Automatic renewal normally happens earlier."""
@@ -32,7 +33,9 @@ async def check_keys(resources: NodeResources) -> AsyncIterator[CheckResult]:
     set_keys = "".join(
         f", {curve.name} key for {operator_set}" for operator_set, curve in keys.public_keys or ()
     )
-    yield passes(f"{keys.address}{set_keys}")
+    settings = resources.settings
+    is_cold = not isinstance(settings, AggregatorConfig) and settings.operator is not None
+    yield passes(f"{keys.address}{set_keys}{COLD_NOTE if is_cold else ''}")
 
 
 async def check_key_lock_folder(resources: NodeResources) -> AsyncIterator[CheckResult]:
