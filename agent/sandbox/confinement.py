@@ -25,7 +25,7 @@ PACKAGE = Path(hourglass.__file__).parent
 """The folder of the `hourglass` package, which sandboxed code may read. In an editable installation, the rest of the
 checkout stays unreadable.
 """
-MAX_ABI = 6
+MAX_ABI = 7
 """The latest Landlock ABI whose features the sandbox uses."""
 SYSTEM_PATHS = (
     *("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/local/lib", "/etc/ld.so.cache"),

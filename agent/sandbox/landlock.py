@@ -12,8 +12,12 @@ QUERY_VERSION = RULE_PATH_BENEATH = 1
 WRITE_FILE, READ_FILE, READ_DIR = 1 << 1, 1 << 2, 1 << 3
 FILE_RIGHTS_BY_ABI = {1: 13, 2: 14, 3: 15, 4: 15, 5: 16}
 """The number of file access rights that each ABI version defines."""
-TRUNCATE_ABI, NETWORK_ABI, SCOPE_ABI = 3, 4, 6
+TRUNCATE_ABI, NETWORK_ABI, SCOPE_ABI, AUDIT_ABI = 3, 4, 6, 7
 TCP_BIND_AND_CONNECT = ABSTRACT_SOCKETS_AND_SIGNALS = 0b11
+LOG_SAME_EXEC_OFF = 1 << 0
+"""Keeps denied accesses out of the host's audit log, which no quota protects. By default, the kernel records each
+denial until the process calls `execve`, and confined code never does.
+"""
 
 
 def abi_version() -> int:
@@ -38,7 +42,7 @@ def restrict_files(readable: Iterable[str], hidden: Collection[str], abi: int) -
         for path in readable:
             _allow_reading(ruleset, os.path.realpath(path), hidden)
         _allow(ruleset, os.devnull, READ_FILE | WRITE_FILE)
-        _syscall(RESTRICT_SELF, ruleset, 0)
+        _syscall(RESTRICT_SELF, ruleset, LOG_SAME_EXEC_OFF if abi >= AUDIT_ABI else 0)
     finally:
         os.close(ruleset)
 
