@@ -16,6 +16,7 @@ from system_tools import NSPAWN, require, require_root, unavailable
 
 ROOT = Path(__file__).parents[1]
 UNITS = ROOT / "deploy" / "systemd"
+MANUAL = ROOT / "docs" / "operators" / "systemd.md"
 BOOT_S = 60.0 * PATIENCE
 POLL_S = 0.1
 COMMAND = """\
@@ -49,6 +50,11 @@ rm -rf "/run/systemd/nspawn/propagate/$1"
 """
 
 
+def manual_commands(*starts: str) -> str:
+    """Return the manual's lines that start with these words."""
+    return "\n".join(line for line in MANUAL.read_text("utf-8").splitlines() if line.startswith(starts))
+
+
 def as_root(*command: str, given: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     """Run a command as root on this machine."""
     return subprocess.run([*require_root(), *command], input=given, capture_output=True, check=False)
@@ -75,9 +81,9 @@ class Machine:
         """Return a property of a unit."""
         return self.run("systemctl", "show", "--value", f"--property={name}", unit)
 
-    def log(self) -> str:
+    def log(self, *options: str) -> str:
         """Return the log of our services."""
-        return self.run("journalctl", "--no-pager", "--unit=hourglass-*")
+        return self.run("journalctl", "--no-pager", "--unit=hourglass-*", *options)
 
 
 @contextmanager
@@ -122,6 +128,7 @@ def booted_with_checkout() -> Iterator[Machine]:
     with TemporaryDirectory() as folder, booted(Path("/"), _files(Path(folder))) as machine:
         # Commands that run as a service's user must reach a Python in a home directory too.
         machine.run("chmod", "o+x", *map(str, Path(sys.base_prefix).parents))
+        machine.run("sh", "-ec", manual_commands("ln -sf"))
         machine.run("systemd-sysusers")
         machine.run("systemd-tmpfiles", "--create", "hourglass.conf")
         yield machine

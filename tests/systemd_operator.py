@@ -15,7 +15,7 @@ import commands
 import yaml
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from served_signer import move_keys_out, secrets_of
-from systemd_machine import Machine
+from systemd_machine import Machine, manual_commands
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
@@ -27,6 +27,7 @@ SIGNER, AGENT, AGGREGATOR = UNITS = "hourglass-signer", "hourglass-agent", "hour
 AGENT_SETTINGS = "/etc/hourglass/agent.yaml"
 WORKFLOW = WORKFLOWS / "single.py"
 SPEC = f"{WORKFLOW}:single"
+PLAN = NetworkPlan((OperatorPlan("operator", 1, (SPEC,), releases={}),))
 NUMPY_RELEASE = Path(__file__).parent / "e2e" / "numpy_release"
 WHEELS = "/var/cache/wheels"
 
@@ -70,8 +71,7 @@ class Operator:
 @asynccontextmanager
 async def operator_on(machine: Machine) -> AsyncIterator[Operator]:
     """Start a network, and replace its agent and aggregator with the machine's services."""
-    plan = NetworkPlan((OperatorPlan("operator", 1, (SPEC,), releases={}),))
-    async with start_local(plan) as network:
+    async with start_local(PLAN) as network:
         for node in (*network.agents, *network.aggregators):
             await node.process.stop()
         port, config = await free_port(), load_network(network.network_file)
@@ -86,27 +86,51 @@ async def operator_on(machine: Machine) -> AsyncIterator[Operator]:
             yield operator
 
 
-def _install_operator(machine: Machine, network: LocalNetwork, api_port: int) -> None:
+@asynccontextmanager
+async def instance_on(machine: Machine, name: str) -> AsyncIterator[LocalNetworkDriver]:
+    """Start another network, and replace its agent with instances of the agent's and the signer's templates."""
+    async with start_local(PLAN) as network:
+        await network.agents[0].process.stop()
+        script = manual_commands("useradd", "install -d").replace("oracle", name)
+        machine.run("sh", "-ec", f"{script}\n{script.replace(AGENT, SIGNER)}")
+        _install_operator(machine, network, 0, name)
+        units, config = (f"{SIGNER}@{name}", f"{AGENT}@{name}"), load_network(network.network_file)
+        await asyncio.to_thread(machine.run, "systemctl", "start", *units)
+        try:
+            async with EvmChain.connect(config.chain) as chain:
+                play = LocalNetworkDriver(network, chain, config)
+                play.logs = lambda: {"systemd": machine.log()}
+                yield play
+        finally:
+            machine.run("systemctl", "stop", *units)
+
+
+def _install_operator(machine: Machine, network: LocalNetwork, api_port: int, instance: str = "") -> None:
+    agent_user, signer_user = (f"{user}-{instance}" if instance else user for user in (AGENT, SIGNER))
+    agent_folder, socket_folder = (agent_user, signer_user) if instance else ("hourglass", "hourglass")
     (node,) = network.agents
     signer = move_keys_out(node.process, str(node.account.address)).log.parent
     for file in secrets_of(yaml.safe_load((signer / "config.yaml").read_text())):
-        machine.put(f"/etc/{SIGNER}/{file.name}", file.read_bytes(), SIGNER)
+        machine.put(f"/etc/{signer_user}/{file.name}", file.read_bytes(), signer_user)
     for file in signer.parent.glob("journal.sqlite*"):
-        machine.put(f"/var/lib/{SIGNER}/{file.name}", file.read_bytes(), SIGNER)
-    settings = yaml.safe_load((signer / "config.yaml").read_text().replace(str(signer), f"/etc/{SIGNER}"))
-    settings["journal"] = f"/var/lib/{SIGNER}/journal.sqlite"
+        machine.put(f"/var/lib/{signer_user}/{file.name}", file.read_bytes(), signer_user)
+    settings = yaml.safe_load(
+        (signer / "config.yaml").read_text().replace(str(signer), f"/etc/{signer_user}")
+    )
+    settings["journal"] = f"/var/lib/{signer_user}/journal.sqlite"
     settings["key_locks"] = "/run/lock/hourglass"
-    socket = "/run/hourglass/signer.sock"
-    settings["listen"] = {"socket": socket, "users": [int(machine.run("id", "-u", AGENT))]}
-    _write(machine, f"/etc/{SIGNER}/signer.yaml", settings, SIGNER)
+    socket = f"/run/{socket_folder}/signer.sock"
+    settings["listen"] = {"socket": socket, "users": [int(machine.run("id", "-u", agent_user))]}
+    _write(machine, f"/etc/{signer_user}/signer.yaml", settings, signer_user)
 
-    workflow = f"/etc/hourglass/workflows/{WORKFLOW.name}"
-    machine.put(workflow, WORKFLOW.read_bytes(), AGENT)
+    workflow = f"/etc/{agent_folder}/workflows/{WORKFLOW.name}"
+    machine.put(workflow, WORKFLOW.read_bytes(), agent_user)
     settings = yaml.safe_load((signer.parent / "config.yaml").read_text())
     settings["signer"]["socket"] = socket
-    settings["releases"] |= {"directory": "/var/lib/hourglass/releases", "index": WHEELS}
+    settings["releases"] |= {"directory": f"/var/lib/{agent_folder}/releases", "index": WHEELS}
     machine.run("mkdir", "-p", WHEELS)
-    _write(machine, AGENT_SETTINGS, settings | {"workflows": [workflow], "api": {"port": api_port}}, AGENT)
+    settings |= {"workflows": [workflow], "api": {"port": api_port}}
+    _write(machine, f"/etc/{agent_folder}/agent.yaml", settings, agent_user)
 
 
 def _install_aggregator(machine: Machine, network: LocalNetwork) -> None:

@@ -8,13 +8,12 @@ from pathlib import Path
 
 import pytest
 from system_tools import MMDEBSTRAP, require
-from systemd_machine import Machine, as_root, booted
+from systemd_machine import MANUAL, Machine, as_root, booted
 from systemd_operator import SPEC, operator_on
 
 from hourglass.workflow.execution import ExecutionStatus
 
 ROOT = Path(__file__).parents[2]
-MANUAL = ROOT / "docs" / "operators" / "systemd.md"
 PACKAGES = "python3-venv,systemd,ca-certificates"
 NETWORK_FILES = ("/etc/hosts", "/etc/resolv.conf", "/etc/pip.conf", "/etc/ssl/certs/ca-certificates.crt")
 """The files through which this machine reaches its package index."""

@@ -9,7 +9,17 @@ import pytest
 import pytest_asyncio
 import yaml
 from systemd_machine import Machine, booted_with_checkout
-from systemd_operator import AGENT, AGENT_SETTINGS, AGGREGATOR, SIGNER, SPEC, UNITS, Operator, operator_on
+from systemd_operator import (
+    AGENT,
+    AGENT_SETTINGS,
+    AGGREGATOR,
+    SIGNER,
+    SPEC,
+    UNITS,
+    Operator,
+    instance_on,
+    operator_on,
+)
 
 from agent.self_check.missed_phases import MAX_CONSECUTIVE_MISSES
 from hourglass.cli.common.exit_codes import Exit
@@ -20,7 +30,8 @@ from hourglass.workflow.identifiers import ExecutionId
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 
-HOURGLASS = "/opt/hourglass/bin/hourglass"
+HOURGLASS = ("env", "PATH=/usr/local/bin:/usr/bin", "hourglass")
+"""The command, as found on a host's default PATH."""
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -38,17 +49,20 @@ async def operator(services: Operator) -> Operator:
 
 
 @contextmanager
-def changed_agent(machine: Machine, override: str = "", **changes: object) -> Iterator[None]:
-    """Restart the agent with an override of its unit and changed settings, and undo both on exit."""
+def changed_agent(machine: Machine, override: str = "", code: int = 0, **changes: object) -> Iterator[None]:
+    """Restart the agent with an override of its unit and changed settings, and undo both on exit.
+
+    `code` is the expected exit code of `systemctl restart`.
+    """
     settings, drop_in = machine.run("cat", AGENT_SETTINGS), f"/run/systemd/system/{AGENT}.service.d/test.conf"
 
-    def restart(settings: str, override: str) -> None:
+    def restart(settings: str, override: str, code: int = 0) -> None:
         machine.put(AGENT_SETTINGS, settings.encode(), AGENT)
         machine.put(drop_in, f"[Service]\n{override}\n".encode(), "root")
         machine.run("systemctl", "daemon-reload")
-        machine.run("systemctl", "restart", AGENT)
+        machine.run("systemctl", "restart", AGENT, code=code)
 
-    restart(yaml.safe_dump(yaml.safe_load(settings) | changes), override)
+    restart(yaml.safe_dump(yaml.safe_load(settings) | changes), override, code)
     try:
         yield
     finally:
@@ -71,7 +85,7 @@ async def test_release_that_crashes_its_workers_leaves_the_agent_ready(operator:
 
         await operator.play.until("the release to crash", has_crashed)
     await asyncio.sleep(CACHE_TTL_S)
-    operator.machine.run(HOURGLASS, "health", operator.api_url)
+    operator.machine.run(*HOURGLASS, "health", operator.api_url)
 
 
 async def test_systemd_runs_agent_signer_and_aggregator_and_restarts_them_when_killed(
@@ -84,12 +98,22 @@ async def test_systemd_runs_agent_signer_and_aggregator_and_restarts_them_when_k
     assert {machine.state(unit, "NRestarts") for unit in (SIGNER, AGGREGATOR)} == {"1"}
 
 
+async def test_template_serves_a_second_avs_as_another_user(operator: Operator) -> None:
+    async with instance_on(operator.machine, "fourteen-chars") as second:
+        for play in (operator.play, second):
+            assert await play.until_ended(await play.execute(SPEC)) is ExecutionStatus.COMPLETED
+        own, other = f"{AGENT}-fourteen-chars", AGENT
+        for user, code in ((own, 0), (other, 1)):
+            for path in (f"/etc/{own}/agent.yaml", f"/var/lib/{own}"):
+                operator.machine.run("runuser", "-u", user, "--", "test", "-r", path, code=code)
+
+
 async def test_health_and_doctor_fail_if_the_unit_keeps_workers_from_starting(operator: Operator) -> None:
     machine, code = operator.machine, Reason.WORKER_CANNOT_START.code
-    doctor = ("runuser", "-u", AGENT, "--", HOURGLASS, "doctor", "agent", "--config", AGENT_SETTINGS)
+    doctor = ("runuser", "-u", AGENT, "--", *HOURGLASS, "doctor", "agent", "--config", AGENT_SETTINGS)
     with changed_agent(machine, "SystemCallFilter=~setuid", workflows=[]):
         await operator.until_checks_fail("workers")
-        machine.run(HOURGLASS, "health", operator.api_url, code=1)
+        machine.run(*HOURGLASS, "health", operator.api_url, code=1)
         report = json.loads(await asyncio.to_thread(machine.run, *doctor, "-o", "json", code=1))
     failed = [
         (row["check"], row["reason"]) for row in report["checks"] if row["verdict"] in ("fails", "stops")
@@ -103,8 +127,14 @@ async def test_a_service_that_no_restart_would_mend_stays_down(operator: Operato
     async def has_failed() -> bool:
         return machine.state(AGENT, "ActiveState") == "failed"
 
-    with changed_agent(machine, no_such_setting=True):
+    with changed_agent(machine, code=1, no_such_setting=True):
         await operator.play.until("the agent to fail", has_failed)
         assert machine.state(AGENT, "ExecMainStatus") == str(int(Exit.USAGE))
         assert machine.state(AGENT, "NRestarts") == "0"
-        assert "no_such_setting" in machine.log()
+
+        async def has_logged() -> bool:
+            return "no_such_setting" in machine.log("--priority=err")
+
+        await operator.play.until("the error in the journal", has_logged)
+        assert "agent up" in machine.log("--priority=info")
+        assert "agent up" not in machine.log("--priority=warning")

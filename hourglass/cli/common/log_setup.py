@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, TextIO
 
+from hourglass.cli.common.systemd import is_stderr_journal, with_priority
 from hourglass.common.logger import register_lazy_setup
 from hourglass.secrets.redaction import redact, redact_json
 
@@ -42,6 +43,8 @@ def set_up_logs(min_level: int = logging.INFO) -> None:
         ]
     else:
         processors.append(_render_json)
+    if is_stderr_journal():
+        processors.append(_add_priority)
     structlog.configure(
         processors=processors,
         wrapper_class=structlog.make_filtering_bound_logger(min_level),
@@ -52,16 +55,22 @@ def set_up_logs(min_level: int = logging.INFO) -> None:
 
 def redact_tracebacks() -> None:
     """Redact the traceback of an exception that ends the process."""
-    sys.excepthook = lambda *error: sys.stderr.write(redact("".join(traceback.format_exception(*error))))
+    sys.excepthook = lambda *error: sys.stderr.write(
+        with_priority(redact("".join(traceback.format_exception(*error))), "critical")
+    )
 
 
 class _RedactingFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
-        return redact(super().format(record))
+        return with_priority(redact(super().format(record)), record.levelname.lower())
 
 
 def _redact_line(_: object, __: str, line: Any) -> str:
     return redact(line)
+
+
+def _add_priority(_: object, level: str, line: Any) -> str:
+    return with_priority(line, level)
 
 
 def ignore_lost_connections() -> None:

@@ -155,7 +155,9 @@ def print_wrapped(text: str, **style: bool) -> None:
 
 def print_error(text: str, label: str = "Error:") -> None:
     """Print an error to stderr with secrets redacted. The text is wrapped only on a terminal."""
-    from hourglass.secrets.redaction import redact  # commands that succeed start faster without it
+    # Commands that succeed start faster without these modules.
+    from hourglass.cli.common.systemd import with_priority
+    from hourglass.secrets.redaction import redact
 
     is_terminal = sys.stderr is not None and sys.stderr.isatty()
     message = f"{label} {redact(text)}"
@@ -164,7 +166,7 @@ def print_error(text: str, label: str = "Error:") -> None:
         if is_terminal
         else sanitize_for_terminal(message)
     )
-    typer.echo(apply_style(label, fg="red") + message.removeprefix(label), err=True)
+    typer.echo(with_priority(apply_style(label, fg="red") + message.removeprefix(label), "error"), err=True)
 
 
 def has_terminal_width() -> bool:

@@ -14,6 +14,9 @@ from typing import Any
 
 import typer
 
+from hourglass.cli.common.systemd import notify_ready
+from hourglass.common.logger import Logger
+
 RECANCEL_INTERVAL_S = 2.0
 """Seconds between repeated cancellations of tasks during shutdown.
 
@@ -26,6 +29,8 @@ GC_THRESHOLDS = (50_000, 20, 20)
 CLEANUP_TIMEOUT_S = 10.0
 """Seconds that a cancelled node gets to clean up. If the node is still running afterwards, it is cancelled again."""
 
+log = Logger()
+
 
 @dataclass(slots=True)
 class ShutdownRequest:
@@ -37,7 +42,11 @@ class ShutdownRequest:
 
 
 def print_ready(port: int | None) -> None:
-    """Print `ready` for the parent process. A failed write does not stop the node."""
+    """Print `ready` for the parent process, and notify systemd. A failed write does not stop the node."""
+    try:
+        notify_ready()
+    except OSError as error:
+        log.warning("cannot notify systemd of the start", detail=str(error))
     try:
         typer.echo("ready" if port is None else f"ready {port}")
     except OSError:

@@ -9,12 +9,17 @@ import pytest
 import typer.main
 from system_tools import SYSTEMD_ANALYZE, require
 
+from agent.config import AgentConfig
+from agent.egress.config import EgressConfig
+from agent.host.supervisor import host_limits
+from agent.sandbox.config import SandboxLimits
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.signals import CLEANUP_TIMEOUT_S
 
 FOLDER = Path(__file__).parents[3] / "deploy" / "systemd"
 UNITS = tuple(sorted(path.name for path in FOLDER.glob("*.service")))
+PLAIN = tuple(unit for unit in UNITS if "@" not in unit)
 INSTALLED = "/opt/hourglass/bin/hourglass"
 GREATEST_EXPOSURE = 15
 """In tenths, as `systemd-analyze security` counts: of 100 for a service without any protection."""
@@ -38,7 +43,32 @@ def service(unit: str) -> dict[str, str]:
 
 
 def test_there_is_a_unit_for_each_program() -> None:
-    assert UNITS == ("hourglass-agent.service", "hourglass-aggregator.service", "hourglass-signer.service")
+    assert PLAIN == ("hourglass-agent.service", "hourglass-aggregator.service", "hourglass-signer.service")
+
+
+@pytest.mark.parametrize("name", ["hourglass-agent", "hourglass-signer"])
+def test_template_differs_from_its_unit_only_in_each_instances_user_and_paths(name: str) -> None:
+    def directives(unit: str) -> list[str]:
+        return [line for line in (FOLDER / unit).read_text("utf-8").splitlines() if not line.startswith("#")]
+
+    own = ("Description=", "After=", "User=", "ExecStart=", "StateDirectory=", "RuntimeDirectory=")
+    for plain, template in zip(directives(f"{name}.service"), directives(f"{name}@.service"), strict=True):
+        assert "%i" in template if plain.startswith(own) else template == plain
+
+
+@each_unit
+def test_start_waits_for_the_node_until_its_journal_is_no_longer_trusted(unit: str) -> None:
+    """An agent that systemd restarts while it waits for a duplicate to stop would forget that duplicate."""
+    settings = service(unit)
+    assert settings["Type"] == "notify"
+    assert int(settings["TimeoutStartSec"]) > 2 * AgentConfig.model_fields["journal_trusted_s"].default
+
+
+@each_unit
+def test_memory_limit_has_room_for_the_node_and_for_one_creator(unit: str) -> None:
+    creator_mib = SandboxLimits().memory_mib + host_limits(EgressConfig()).memory_mib
+    needed_mib = 1_024 + (creator_mib if "agent" in unit else 0)
+    assert int(service(unit)["MemoryMax"].removesuffix("G")) * 1_024 >= needed_mib
 
 
 @each_unit
@@ -46,6 +76,7 @@ def test_systemd_understands_every_line(analyze: str, unit: str, tmp_path: Path)
     # It looks whether the command is there, and here it is elsewhere.
     text = (FOLDER / unit).read_text("utf-8")
     assert INSTALLED in text
+    unit = unit.replace("@", "@oracle")
     copy = tmp_path / unit
     copy.write_text(text.replace(INSTALLED, sys.executable), "utf-8")
     done = subprocess.run(
@@ -91,7 +122,7 @@ def test_each_unit_runs_as_a_user_of_its_own_that_is_made() -> None:
         for line in (FOLDER / "sysusers.conf").read_text("utf-8").splitlines()
         if line[0] == "u"
     ]
-    assert sorted(service(unit)["User"] for unit in UNITS) == sorted(made)
+    assert sorted(service(unit)["User"] for unit in PLAIN) == sorted(made)
 
 
 def test_the_folder_of_key_locks_is_one_that_agent_and_signer_may_write_to() -> None:
