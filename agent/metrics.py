@@ -10,6 +10,7 @@ from prometheus_client.metrics_core import Metric as Family
 from agent.proposal_conflicts import ProposalConflicts
 from agent.releases.policy import WAITING
 from agent.releases.port import Releases
+from agent.sandbox.quota import MIB, Quota
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import MAX_WORKFLOW_LABELS, AgentStream, count_by_workflow
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS
@@ -74,6 +75,41 @@ WAITING_RELEASES = Metric(
 RELEASE_PROCESSES = Metric(
     "hourglass_agent_release_processes", MetricType.GAUGE, "Running processes of releases.", ("creator",)
 )
+CREATOR_NAMES = Metric(
+    "hourglass_agent_creator_info",
+    MetricType.GAUGE,
+    "Always 1. `name` is the project of an accepted creator's latest release. The creator chooses it.",
+    ("creator", "name"),
+)
+SANDBOX_LABELS = ("creator", "process")
+SANDBOX_MEMORY = Metric(
+    "hourglass_agent_sandbox_memory_bytes",
+    MetricType.GAUGE,
+    "Memory of a creator's sandboxed `workers`, or of its `host` process. For confined local workflows, the creator is "
+    "`local-1`, `local-2` and so on, one for each folder.",
+    SANDBOX_LABELS,
+)
+SANDBOX_MEMORY_LIMIT = Metric(
+    "hourglass_agent_sandbox_memory_limit_bytes",
+    MetricType.GAUGE,
+    "Memory above which the largest of a creator's processes is killed.",
+    SANDBOX_LABELS,
+)
+SANDBOX_CPU = Metric(
+    "hourglass_agent_sandbox_cpu_seconds_total",
+    MetricType.COUNTER,
+    "CPU time of a creator's processes, since the creator's settings last changed.",
+    SANDBOX_LABELS,
+)
+SANDBOX_CPU_LIMIT = Metric(
+    "hourglass_agent_sandbox_cpu_limit_cores",
+    MetricType.GAUGE,
+    "Average number of cores above which a creator's processes are paused.",
+    SANDBOX_LABELS,
+)
+SANDBOX_THREADS = Metric(
+    "hourglass_agent_sandbox_threads", MetricType.GAUGE, "Threads of a creator's processes.", SANDBOX_LABELS
+)
 STREAMS = Metric(
     "hourglass_agent_streams", MetricType.GAUGE, "Running streams that this operator or a quorum serves."
 )
@@ -83,6 +119,12 @@ MISSING_TICKS = Metric(
     "A workflow's streams in which the operator missed at least half of the recent ticks. Only workflows with such a "
     f"stream appear. After {MAX_WORKFLOW_LABELS}, the label is `other`.",
     ("workflow",),
+)
+STREAM_NAMES = Metric(
+    "hourglass_agent_stream_info",
+    MetricType.GAUGE,
+    "Always 1. `name` is the name of a stream's phase, for each workflow in `hourglass_agent_streams_missing_ticks`.",
+    ("workflow", "name"),
 )
 EQUIVOCATIONS = Metric(
     "hourglass_agent_aggregator_equivocation_timestamp_seconds",
@@ -103,8 +145,11 @@ METRICS = (
     RELEASES,
     WAITING_RELEASES,
     RELEASE_PROCESSES,
+    CREATOR_NAMES,
+    *(SANDBOX_MEMORY, SANDBOX_MEMORY_LIMIT, SANDBOX_CPU, SANDBOX_CPU_LIMIT, SANDBOX_THREADS),
     STREAMS,
     MISSING_TICKS,
+    STREAM_NAMES,
     EQUIVOCATIONS,
 )
 
@@ -153,6 +198,11 @@ class MetricSources(Protocol):
         ...
 
     @property
+    def local_quotas(self) -> Sequence[Quota]:
+        """The quota of each confined folder of local workflows."""
+        ...
+
+    @property
     def streams(self) -> Sequence[AgentStream]:
         """The operator's part in each running stream."""
         ...
@@ -188,6 +238,24 @@ def _project_label(project: str) -> str:
     return re.sub(r"[^A-Za-z0-9_-]", "_", project)
 
 
+def sandbox_families(releases: Releases, local: Sequence[Quota]) -> Iterator[Family]:
+    """Yield the creators' names, and the resources of their processes and of confined local workflows."""
+    creators = {str(creator): summary for creator, summary in releases.summaries().items()}
+    yield CREATOR_NAMES.with_names({creator: summary.project for creator, summary in creators.items()})
+    quotas: dict[tuple[str, ...], Quota] = {
+        (f"local-{number}", "workers"): quota for number, quota in enumerate(local, start=1)
+    }
+    for creator, summary in creators.items():
+        quotas[creator, "workers"], quotas[creator, "host"] = summary.workers, summary.host
+    used = {labels: quota.usage for labels, quota in quotas.items()}.items()
+    limits = {labels: quota.limits for labels, quota in quotas.items()}.items()
+    yield SANDBOX_MEMORY.with_samples({labels: usage.memory_bytes for labels, usage in used})
+    yield SANDBOX_MEMORY_LIMIT.with_samples({labels: limit.memory_mib * MIB for labels, limit in limits})
+    yield SANDBOX_CPU.with_samples({labels: usage.cpu_s for labels, usage in used})
+    yield SANDBOX_CPU_LIMIT.with_samples({labels: limit.cpu for labels, limit in limits})
+    yield SANDBOX_THREADS.with_samples({labels: usage.threads for labels, usage in used})
+
+
 class AgentMetrics:
     """One agent's message counters and step durations."""
 
@@ -221,8 +289,13 @@ class AgentMetrics:
             {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}
         )
         yield from release_families(node.releases)
+        yield from sandbox_families(node.releases, node.local_quotas)
         streams = node.streams
         yield STREAMS.with_value(len(streams))
-        yield MISSING_TICKS.with_samples(count_by_workflow(streams))
+        missing = count_by_workflow(streams)
+        yield MISSING_TICKS.with_samples(missing)
+        yield STREAM_NAMES.with_names(
+            {stream["workflow"]: stream["name"] for stream in streams if (stream["workflow"],) in missing}
+        )
         named = node.conflicts.named_at.items()
         yield EQUIVOCATIONS.with_samples({(str(aggregator),): at for aggregator, at in named})

@@ -12,7 +12,7 @@ messages, and stops the heartbeat last. The caller owns the connections.
 
 import asyncio
 from collections import Counter, OrderedDict
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -33,6 +33,7 @@ from agent.proposal_conflicts import EquivocatingAggregator, ProposalConflicts
 from agent.releases.port import Releases
 from agent.releases.reporting import ReleaseRow, release_routes, release_rows
 from agent.reports import ReportSigner
+from agent.sandbox.quota import Quota
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import AgentStream
 from agent.self_check.other_agents import DuplicateAgentDetector
@@ -425,6 +426,11 @@ class AgentNode:
     def releases(self) -> Releases:
         """The releases of the accepted creators."""
         return self.connections.handlers.releases
+
+    @property
+    def local_quotas(self) -> Sequence[Quota]:
+        """The quota of each confined folder of local workflows."""
+        return self.connections.handlers.files.quotas
 
     @property
     def refusal_counts(self) -> Mapping[Reason, int]:

@@ -43,7 +43,7 @@ class ConsoleConfig(StrictModel):
     only local requests.
     """
     names: dict[ChecksummedAddress, str] = Field(default={})
-    """Display names for operators, by address."""
+    """Display names for operators, by address. The dashboard shows them too, so `/metrics` lists them."""
 
 
 class PublicStreamsConfig(ApiConfig):

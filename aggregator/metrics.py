@@ -154,13 +154,24 @@ ABSENT_OPERATORS = define_metric(
     f"After {MAX_OPERATOR_LABELS}, the label is `other`.",
     "operator",
 )
+WORKFLOW_NAMES = define_metric(
+    "workflow_info",
+    GAUGE,
+    "Always 1. `name` is the registered name of each workflow in `hourglass_aggregator_stream_problems`. The "
+    "workflow's creator chooses it.",
+    "workflow",
+    "name",
+)
+OPERATOR_NAMES = define_metric(
+    "operator_info", GAUGE, "Always 1. `name` is the operator's name in `console.names`.", "operator", "name"
+)
 METRICS = (
     *COMMON.all_metrics,
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
     *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED_BLOCK, EVIDENCE, EVIDENCE_AT),
     *(TRANSACTIONS, GAS, SPENT, CREDITED, UNSPONSORED_SPEND, BALANCE),
     *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE),
-    *(STREAMS, STREAM_PROBLEMS, ABSENT_OPERATORS),
+    *(STREAMS, STREAM_PROBLEMS, ABSENT_OPERATORS, WORKFLOW_NAMES, OPERATOR_NAMES),
 )
 
 KINDS: Mapping[type[Message], str] = {

@@ -142,8 +142,9 @@ async def run(
         readiness = Readiness(
             node.not_ready_reason, (*dependencies.checks, funds_check, allowlist_check), report.warnings
         )
+        names = {} if config.console is None else config.console.names
         exposition = MetricsExporter(
-            COMMON, config, dependencies, readiness, partial(report.metric_families, balance)
+            COMMON, config, dependencies, readiness, partial(report.metric_families, balance, names)
         )
         data = ConsoleData(report, node.source, node.edges.changes, approvals)
         pages = [page for extension in node.extensions for page in extension.console_pages()]

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Protocol
@@ -17,7 +17,7 @@ from aggregator.attempt.timings import Step
 from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.metrics import EVIDENCE, EVIDENCE_AT, FOLLOWED_BLOCK, operator_traffic_metrics
+from aggregator.metrics import EVIDENCE, EVIDENCE_AT, FOLLOWED_BLOCK, OPERATOR_NAMES, operator_traffic_metrics
 from aggregator.participation import operator_table_metrics, participation_metrics
 from aggregator.phases_at_risk import open_phase_metrics
 from aggregator.responses import ResponseRouter
@@ -192,7 +192,7 @@ class NodeReport:
             status.update(extension.execution_status(execution_id))
         return status
 
-    def metric_families(self, balance: AccountBalance) -> Iterator[Family | None]:
+    def metric_families(self, balance: AccountBalance, names: Mapping[str, str]) -> Iterator[Family | None]:
         """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""
         node, metrics, closed = self.node, self.node.edges.metrics, self.closed_attempts()
         yield from metrics.event_metric_families()
@@ -204,6 +204,7 @@ class NodeReport:
         yield from participation_metrics(closed)
         yield from operator_table_metrics([driver for work in node.sessions for driver in work.all_drivers()])
         yield from stream_metrics(self.streams())
+        yield OPERATOR_NAMES.with_names(names)
         yield FOLLOWED_BLOCK.with_value(None if node.head is None else node.head.number)
         yield EVIDENCE.with_value(len(node.accusations.found))
         yield EVIDENCE_AT.with_value(node.accusations.found_at)

@@ -16,6 +16,7 @@ from aggregator.metrics import (
     MAX_WORKFLOW_LABELS,
     STREAM_PROBLEMS,
     STREAMS,
+    WORKFLOW_NAMES,
 )
 from aggregator.session_driver import SessionDriver
 from aggregator.status_types import StreamStatus
@@ -104,3 +105,6 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
     yield STREAMS.with_samples({(state,): states[state] for state in STATE_ORDER})
     yield STREAM_PROBLEMS.with_samples(problems)
     yield ABSENT_OPERATORS.with_samples(absences)
+    yield WORKFLOW_NAMES.with_names(
+        {stream["workflow"]: stream["workflow_name"] for stream in streams if stream["workflow"] in workflows}
+    )

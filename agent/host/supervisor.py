@@ -66,7 +66,7 @@ class Supervisor:
         on_secret: Callable[[str, str], None],
     ) -> None:
         self._name, self._describe, self._account, self._on_secret = name, describe, account, on_secret
-        self._limits = Quota(limits)
+        self.quota = Quota(limits)
         self._starts = TokenBucket(STARTS_PER_S, START_BURST)
         self._started: asyncio.Future[HostProcess | RefusedError] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -138,7 +138,7 @@ class Supervisor:
                 HOST_STARTS.failure = None
                 started.set_result(host)
                 log.warning(
-                    "a host process ended", author=self._name, detail=await host.supervise(self._limits)
+                    "a host process ended", author=self._name, detail=await host.supervise(self.quota)
                 )
         except RefusedError as error:
             log.warning("a host process did not start", author=self._name, detail=error.detail)

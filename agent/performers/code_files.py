@@ -14,6 +14,7 @@ from pathlib import Path
 import structlog
 
 from agent.performers.python import PythonPerformer
+from agent.sandbox.quota import Quota
 from hourglass.errors import ConfigError
 from messages.subjects import serving_metadata
 
@@ -41,6 +42,11 @@ class CodeFiles:
     _performers: Sequence[PythonPerformer] = ()
     _previous_hashes: dict[int, Mapping[str, str]] = field(default_factory=dict)
     """Each performer's file hashes at the previous poll."""
+
+    @property
+    def quotas(self) -> list[Quota]:
+        """The quota of each confined folder of workflow files."""
+        return [performer.confinement.quota for performer in self._performers if performer.confinement]
 
     def bus_metadata(self) -> dict[str, str]:
         """Return the metadata that this agent advertises on the bus: the workflow definitions that it serves."""

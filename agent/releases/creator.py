@@ -15,7 +15,7 @@ from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.decision_log import record_decisions
 from agent.releases.following import AnnouncementFollower
 from agent.releases.jobs import Runtime, Sources
-from agent.releases.port import ReleaseReport
+from agent.releases.port import CreatorSummary, ReleaseReport
 from agent.releases.preparing import Preparer
 from agent.releases.retries import Retries
 from agent.releases.serving import ReleaseCalls
@@ -116,6 +116,13 @@ class CreatorReleases:
     def process_count(self) -> int:
         """The number of processes that have loaded a release."""
         return sum(job.code is not None for job in self._state.jobs)
+
+    @property
+    def summary(self) -> CreatorSummary:
+        """The creator's name and resources."""
+        runtime = self._state.runtime
+        project = next((announcement.project for announcement in self._state.announced.values()), "")
+        return CreatorSummary(project, runtime.quota, runtime.host.supervisor.quota)
 
     async def _follow_policy(self) -> None:
         while True:

@@ -12,6 +12,7 @@ from agent.performers.port import Performer
 from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
 from agent.sandbox.confinement import Confinement
+from agent.sandbox.quota import Quota
 from hourglass.chain.client import EvmChain
 from hourglass.chain.destination_config import AgentChainConfig
 from hourglass.chain.releases import Announcement, Announcements
@@ -37,6 +38,8 @@ class Runtime(Protocol):
 
     host: Host
     """Performs the creator's network requests."""
+    quota: Quota
+    """The limits that the creator's confined processes share."""
     known_secrets: KnownSecrets
     """The secrets that the creator's code may have seen."""
     fingerprint: str

@@ -15,7 +15,7 @@ from agent.releases.creator import CreatorReleases
 from agent.releases.folder import locked_directory
 from agent.releases.jobs import Sources
 from agent.releases.performer import ReleasePerformer
-from agent.releases.port import NoReleases, ReleaseId, ReleaseReport
+from agent.releases.port import CreatorSummary, NoReleases, ReleaseId, ReleaseReport
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
 from hourglass.chain.port import Chain
 from hourglass.errors import ConfigError, HourglassError
@@ -115,6 +115,10 @@ class ReleaseManager:
     def process_counts(self) -> Mapping[Address, int]:
         """Return the number of running processes for each accepted creator."""
         return {address: creator.process_count for address, creator in self._creators.items()}
+
+    def summaries(self) -> Mapping[Address, CreatorSummary]:
+        """Return the name and resources of each accepted creator."""
+        return {address: creator.summary for address, creator in self._creators.items()}
 
     def bus_metadata(self) -> dict[str, str]:
         """Return the release states to publish on the bus. The caller adds the metadata of local workflows, which takes

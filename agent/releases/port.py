@@ -7,6 +7,7 @@ from typing import NamedTuple, Protocol
 
 from agent.other_chains import OtherChains
 from agent.performers.port import Performer
+from agent.sandbox.quota import Quota
 from hourglass.chain.port import Chain
 from hourglass.chain.releases import Announcement
 from hourglass.errors import HandlerError
@@ -34,6 +35,15 @@ class ReleaseReport:
     decision: str
     """The decision that the agent last logged, as in `Record.decision`."""
     decided_at: int
+
+
+class CreatorSummary(NamedTuple):
+    """A creator's name and resources, for metrics."""
+
+    project: str
+    """The project of the creator's latest release, or an empty string if there is none."""
+    workers: Quota
+    host: Quota
 
 
 class Releases(Protocol):
@@ -86,6 +96,10 @@ class Releases(Protocol):
         """Return the number of running processes for each accepted creator."""
         ...
 
+    def summaries(self) -> Mapping[Address, CreatorSummary]:
+        """Return the name and resources of each accepted creator."""
+        ...
+
     def bus_metadata(self) -> dict[str, str]:
         """Return the consumer metadata for the releases. It is read for every batch of messages, so it is cached."""
         ...
@@ -132,6 +146,10 @@ class NoReleases:
 
     def process_counts(self) -> Mapping[Address, int]:
         """Return no counts."""
+        return {}
+
+    def summaries(self) -> Mapping[Address, CreatorSummary]:
+        """Return no summaries."""
         return {}
 
     def bus_metadata(self) -> dict[str, str]:

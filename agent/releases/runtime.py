@@ -90,7 +90,7 @@ class ConfinedRuntime(Downloader):
         self.fingerprint = f"{zlib.crc32(repr(loads_with).encode()):08x}"
         self._protected = (*protected, *protected_paths(config))
         account = CpuBudget(config.egress.cpu_share)
-        self._quota = Quota(config.limits, event_loop=account, chain_slots=chain_slots)
+        self.quota = Quota(config.limits, event_loop=account, chain_slots=chain_slots)
         self.known_secrets = KnownSecrets(account)
         for name, secrets in secrets_in_environment(config.environment).items():
             self.known_secrets.register(f"environment.{name}", secrets)
@@ -101,7 +101,7 @@ class ConfinedRuntime(Downloader):
             other_chains=other_chains,
             chain_reads_per_second=config.limits.chain_reads_per_second,
         )
-        self.host = Host(settings, config.address, self._quota, self.known_secrets, histories)
+        self.host = Host(settings, config.address, self.quota, self.known_secrets, histories)
         super().__init__(config, store, self.host)
         self._egresses: BoundedCache[tuple[Names, Names], Egress] = BoundedCache(MAX_ANNOUNCEMENTS)
 
@@ -126,7 +126,7 @@ class ConfinedRuntime(Downloader):
             installation.code,
             installation.packages,
             self._environment,
-            self._quota,
+            self.quota,
             protected=(*self._protected, *protected),
             egress=Egress(manifest.hosts, manifest.secrets, self.host),
         ) as code:
@@ -137,7 +137,7 @@ class ConfinedRuntime(Downloader):
 
     def confinement(self, protected: tuple[Path, ...]) -> Confinement:
         """Return a sandbox with the creator's quota, for work on the creator's files."""
-        return Confinement(quota=self._quota, protected=(*self._protected, *protected))
+        return Confinement(quota=self.quota, protected=(*self._protected, *protected))
 
     async def close(self) -> None:
         """Stop the host."""

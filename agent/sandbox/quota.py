@@ -79,6 +79,7 @@ class Quota:
     """The concurrency limit of each service that the agent provides to the processes."""
     chain_slots: SharedSlots = field(default_factory=lambda: SharedSlots(CHAIN_READ_SLOTS))
     """A pool that limits concurrent chain reads. Authors who share RPC connections must share this pool."""
+    _measured_cpu_s: float = 0.0
     _cpu: TokenBucket = field(init=False)
     _chain_reads: TokenBucket = field(init=False)
     _chain_turn: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -89,6 +90,13 @@ class Quota:
         self._cpu = TokenBucket(self.limits.cpu, CPU_BURST_S)
         rate = self.limits.chain_reads_per_second
         self._chain_reads = TokenBucket(rate, rate * CHAIN_READ_BURST_S)
+
+    @property
+    def usage(self) -> Usage:
+        """The running processes' memory and threads, and the CPU time of all processes so far."""
+        running = self._usage.values()
+        threads, memory = sum(own.threads for own in running), sum(own.memory_bytes for own in running)
+        return Usage(self._measured_cpu_s, threads, memory)
 
     @asynccontextmanager
     async def chain_read(self, needs_slot: bool = True) -> AsyncIterator[None]:
@@ -143,7 +151,9 @@ class Quota:
             with suppress(OSError):
                 while process.returncode is None:
                     usage = read_usage(pid)
-                    self._cpu.spend(max(usage.cpu_s - self._usage[pid].cpu_s, 0.0))
+                    cpu_s = max(usage.cpu_s - self._usage[pid].cpu_s, 0.0)
+                    self._cpu.spend(cpu_s)
+                    self._measured_cpu_s += cpu_s
                     self._usage[pid] = usage
                     if excess := self._excess(usage):
                         return excess

@@ -54,6 +54,8 @@ class AgentStream(TypedDict):
     execution: str
     workflow: str
     phase: int
+    name: str
+    """The phase's name."""
     ticks: int
     """The number of recent ticks that were examined."""
     missed: int
@@ -67,6 +69,7 @@ class AgentStream(TypedDict):
 @dataclass(slots=True)
 class _Stream:
     workflow: str
+    phase_name: str
     schedule: TickSchedule
     first_tick: int
     """The first tick for which the agent is responsible."""
@@ -107,6 +110,7 @@ class _Stream:
             "execution": "0x" + slot.execution_id.hex(),
             "workflow": self.workflow,
             "phase": slot.phase_index,
+            "name": self.phase_name,
             "ticks": len(closed),
             "missed": missed,
             "missing": None,
@@ -135,7 +139,8 @@ class MissedTicks:
         """Record that a verified tick of a stream is about to run its handler."""
         now, series, stream = self.clock(), slot.at_tick(Tick(0)), self._find(slot)
         if stream is None or stream.schedule.started_at != snapshot.view.started_at:
-            stream = _Stream("0x" + snapshot.view.workflow_id.hex(), snapshot.schedule, slot.tick)
+            workflow = "0x" + snapshot.view.workflow_id.hex()
+            stream = _Stream(workflow, snapshot.phase.name, snapshot.schedule, slot.tick)
         stream.clock_offset, stream.active_at = snapshot.tick_time - now, now
         self._streams.put_most_recent(series, stream)
 

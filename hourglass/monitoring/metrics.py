@@ -26,6 +26,8 @@ from hourglass.reasons import Reason
 OTHER_LABEL = "other"
 """The label value that stands for all workflows or operators beyond a metric's limit."""
 
+MAX_NAME_LENGTH = 64
+
 BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1_800)
 """The upper bounds of the histogram buckets, in seconds. They cover both quick signatures and the longest phases."""
 PROCESS = ProcessCollector(registry=None)
@@ -61,6 +63,16 @@ class Metric:
     def with_value(self, value: float | None) -> Family:
         """Build a metric family with a single unlabelled sample, or with no sample if `value` is None."""
         return self.with_samples({} if value is None else {(): value})
+
+    def with_names(self, names: Mapping[str, str]) -> Family:
+        """Build an info metric, which dashboards join to show a name for each ID. Third parties choose some names."""
+        return self.with_samples(
+            {
+                (key, "".join(c if c.isprintable() else "?" for c in name[:MAX_NAME_LENGTH])): 1
+                for key, name in names.items()
+                if name
+            }
+        )
 
     def histogram(self) -> "Histogram":
         """Create an empty histogram of durations, in seconds, for this metric."""

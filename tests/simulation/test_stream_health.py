@@ -203,7 +203,11 @@ def test_an_agent_reports_its_own_missed_ticks(
             else:
                 scene.fails = lambda operator: not operator and (fault == "fails" or next(calls) % 12 > 0)
             assert await scene.agents_alerting_after(25) == [agent]
+            families = {family.name: family for family in agent.io.metrics.metric_families(agent)}
         status = await agent.status()
+        assert [sample.labels for sample in families["hourglass_agent_stream_info"].samples] == [
+            {"workflow": status["streams"][0]["workflow"], "name": scene.node.report.streams()[0]["name"]}
+        ]
         (result,) = check_own_ticks(status["streams"])
         assert (result.reason, expected in result.seen) == (Reason.MISSING_TICKS, True), result.seen
         assert "img" not in json.dumps(status) + str(agent.io.missed_ticks.warnings())
@@ -290,7 +294,11 @@ def test_streams_that_nobody_serves_are_not_critical_and_add_few_labels(run: Run
         ]
         health = stream["health"] | {"tick": 1, "absent": absent}
         flood = [stream | {"workflow": f"0x{number:064x}", "health": health} for number in range(100)]
-        _, problems, absences = stream_metrics(flood)
+        _, problems, absences, names = stream_metrics(flood)
+        assert [sample.labels for sample in names.samples] == [
+            {"workflow": sample.labels["workflow"], "name": stream["workflow_name"]}
+            for sample in problems.samples[:MAX_WORKFLOW_LABELS]
+        ]
         assert (len(problems.samples), len(absences.samples)) == (
             MAX_WORKFLOW_LABELS + 1,
             MAX_OPERATOR_LABELS + 1,

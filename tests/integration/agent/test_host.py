@@ -206,12 +206,12 @@ async def test_host_that_ends_costs_only_its_calls_in_flight(
 
         with capture_logs() as logs:
             in_flight, _ = await stall(host)
-            limits, host.supervisor._limits.limits = (
-                host.supervisor._limits.limits,
+            limits, host.supervisor.quota.limits = (
+                host.supervisor.quota.limits,
                 SandboxLimits.model_construct(memory_mib=1),
             )
             assert await in_flight == Reason.HTTP_FAILED.code
-            host.supervisor._limits.limits = limits
+            host.supervisor.quota.limits = limits
         assert "the limit is 1 MiB" in logs[0]["detail"]
 
         with monkeypatch.context() as patch:

@@ -36,7 +36,7 @@ from agent.chain_reads import ChainReads
 from agent.checks import Rejection
 from agent.host.client import Host
 from agent.host.supervisor import Supervisor
-from agent.metrics import release_families
+from agent.metrics import release_families, sandbox_families
 from agent.read_point import ReadBlock, ReadPoint
 from agent.releases import following, installer, policy, reporting
 from agent.releases.config import ReleasesConfig
@@ -47,6 +47,7 @@ from agent.releases.policy import Decision
 from agent.releases.port import ReleaseId
 from agent.releases.runtime import ConfinedRuntime, ConfinedRuntimes
 from agent.sandbox import confinement
+from agent.sandbox.quota import Quota
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
@@ -1111,6 +1112,27 @@ def test_reject_without_spare_files_names_the_remedy_and_still_applies_to_other_
         with pytest.raises(ConfigError, match="remove the creator"):
             agent_releases.reject(digest.hex())
         assert world.folder.read_decision(digest) is Decision.REJECTED
+
+
+async def test_metrics_name_each_creator_and_measure_its_sandbox(world: World) -> None:
+    def value(metric: str, creator: object, **labels: str) -> float | None:
+        history = MetricHistory()
+        history.update(sandbox_families(world.manager, [Quota()]), world.now)
+        return history.value(f"hourglass_agent_{metric}").get(
+            frozenset({"creator": str(creator), **labels}.items())
+        )
+
+    world.publish(ONE)
+    async with world.agent(ALICE, BOB, limits={"memory_mib": 512}):
+        await world.reaches(ReleaseStatus.READY, ONE)
+        await world.call(ONE)
+        for used in ("sandbox_memory_bytes", "sandbox_cpu_seconds_total", "sandbox_threads"):
+            await until(lambda used=used: value(used, ALICE, process="workers"))
+            assert value(used, BOB, process="workers") == value(used, BOB, process="host") == 0
+        assert value("creator_info", ALICE, name="sample") == 1
+        assert value("sandbox_memory_limit_bytes", ALICE, process="workers") == 512 * 2**20
+        assert value("sandbox_cpu_limit_cores", ALICE, process="host") == 0.2
+        assert value("sandbox_cpu_limit_cores", "local-1", process="workers") == 1
 
 
 async def test_each_waiting_release_raises_its_own_alert(world: World) -> None:
