@@ -1,22 +1,14 @@
 # A whole network: a NATS cluster of three with TLS and the operators' permissions, a chain, the contracts, five operators,
-# two aggregators, Prometheus and Grafana.
-#
-#     docker compose up
-#     docker compose run --rm hourglass workflow register /examples/price_oracle/workflow.py:quick
-#     docker compose run --rm hourglass workflow execute price-oracle-quick --input ETH/USD
-#
-# The operators accept your releases at once. To publish a project without dependencies, mount it into the CLI:
-#
-#     docker compose run --rm -v /path/to/project:/project:ro -w /project --entrypoint sh hourglass \
-#       -c "hourglass trust . && hourglass release publish"
-#
-# The web console is at http://localhost:9000/console/, and its access token is in network/user/console.token. Grafana
-# is at http://localhost:3000 and Prometheus at http://localhost:9090. Without registry access, see compose.local.yaml.
-#
-# After a new image, run ./restart-bus before `docker compose up`, which would replace all NATS servers at once.
-#
-# All generated files are in ./network (or FOLDER), with one folder per node, laid out as on a separate host. Delete
-# that folder to start over.
+# two aggregators, Prometheus and Grafana. Start it with `docker compose up`, and see README.md.
+x-logging: &logging
+  driver: json-file
+  options: { max-size: 10m, max-file: "3" }
+
+x-index: &index
+  PIP_INDEX_URL: ${INDEX:-/wheels}
+
+x-wheels: &wheels "${WHEELS:-./wheels}:/wheels:ro"
+
 x-build: &build
   context: ../..
   dockerfile: deploy/Dockerfile
@@ -24,6 +16,7 @@ x-build: &build
 x-local: &local
   image: hourglass-local
   build: { <<: *build, target: local }
+  logging: *logging
   restart: unless-stopped
 
 x-hardened: &hardened
@@ -51,11 +44,15 @@ x-agent: &agent
   <<: *hardened
   image: hourglass-agent
   build: { <<: *build, target: agent }
+  logging: *logging
+  mem_limit: 3g
 
 x-aggregator: &aggregator
   <<: *hardened
   image: hourglass-aggregator
   build: { <<: *build, target: aggregator }
+  logging: *logging
+  mem_limit: 1g
 
 services:
   chain:
@@ -74,6 +71,7 @@ services:
       --server nats-1 --server nats-2 --server nats-3
       --workflow /examples/price_oracle/workflow.py:quick
       -e PRICE_FEED_URL=http://feed:8000/{name} --owner 10001 --accept-releases
+    environment: *index
     volumes: ["${FOLDER:-./network}:/network"]
     depends_on: [chain]
 
@@ -94,19 +92,19 @@ services:
 
   operator-1:
     <<: *agent
-    volumes: ["${FOLDER:-./network}/operator-1:/etc/hourglass:ro", "${FOLDER:-./network}/operator-1/state:/var/lib/hourglass", "../../examples:/examples:ro"]
+    volumes: ["${FOLDER:-./network}/operator-1:/etc/hourglass:ro", "${FOLDER:-./network}/operator-1/state:/var/lib/hourglass", "../../examples:/examples:ro", *wheels]
   operator-2:
     <<: *agent
-    volumes: ["${FOLDER:-./network}/operator-2:/etc/hourglass:ro", "${FOLDER:-./network}/operator-2/state:/var/lib/hourglass", "../../examples:/examples:ro"]
+    volumes: ["${FOLDER:-./network}/operator-2:/etc/hourglass:ro", "${FOLDER:-./network}/operator-2/state:/var/lib/hourglass", "../../examples:/examples:ro", *wheels]
   operator-3:
     <<: *agent
-    volumes: ["${FOLDER:-./network}/operator-3:/etc/hourglass:ro", "${FOLDER:-./network}/operator-3/state:/var/lib/hourglass", "../../examples:/examples:ro"]
+    volumes: ["${FOLDER:-./network}/operator-3:/etc/hourglass:ro", "${FOLDER:-./network}/operator-3/state:/var/lib/hourglass", "../../examples:/examples:ro", *wheels]
   operator-4:
     <<: *agent
-    volumes: ["${FOLDER:-./network}/operator-4:/etc/hourglass:ro", "${FOLDER:-./network}/operator-4/state:/var/lib/hourglass", "../../examples:/examples:ro"]
+    volumes: ["${FOLDER:-./network}/operator-4:/etc/hourglass:ro", "${FOLDER:-./network}/operator-4/state:/var/lib/hourglass", "../../examples:/examples:ro", *wheels]
   operator-5:
     <<: *agent
-    volumes: ["${FOLDER:-./network}/operator-5:/etc/hourglass:ro", "${FOLDER:-./network}/operator-5/state:/var/lib/hourglass", "../../examples:/examples:ro"]
+    volumes: ["${FOLDER:-./network}/operator-5:/etc/hourglass:ro", "${FOLDER:-./network}/operator-5/state:/var/lib/hourglass", "../../examples:/examples:ro", *wheels]
 
   aggregator-1:
     <<: *aggregator
@@ -121,19 +119,21 @@ services:
     <<: *local
     profiles: [command]
     restart: "no"
-    entrypoint: ["tini", "--", "hourglass"]
+    entrypoint: ["tini", "--", "python3", "/compose/with_packages.py"]
     command: ["--help"]
-    environment: { HOURGLASS_NETWORK: /etc/hourglass/network.yaml }
-    volumes: ["${FOLDER:-./network}/user:/etc/hourglass:ro"]
+    environment: { <<: *index, HOURGLASS_NETWORK: /etc/hourglass/network.yaml }
+    volumes: ["${FOLDER:-./network}/user:/etc/hourglass:ro", "./with_packages.py:/compose/with_packages.py:ro", *wheels]
 
   prometheus:
     image: prom/prometheus:v3.5.0
+    logging: *logging
     command: ["--config.file=/etc/prometheus/prometheus.yaml"]
     volumes: ["./prometheus.yaml:/etc/prometheus/prometheus.yaml:ro", "../monitoring:/etc/prometheus/rules:ro"]
     ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
 
   grafana:
     image: grafana/grafana:12.1.0
+    logging: *logging
     # Anonymous users have read-only access. Login is disabled, since dashboards are provisioned from files.
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"

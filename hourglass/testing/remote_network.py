@@ -65,6 +65,8 @@ class RemoteNetworkPlan:
     """True if all nodes run on this machine and read their files from the output folder."""
     accept_releases: bool = False
     """True if the agents immediately accept every release that the test network's user account publishes."""
+    index: str | None = None
+    """The source of those releases' dependencies, as seen from the agents."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +158,8 @@ class _Writer:
         }
         if self.plan.accept_releases:
             user = {"address": str(self.network.deployment.admin.address), "delay_s": 0}
-            settings["releases"] = {"directory": str(node_state / "releases"), "creators": [user]}
+            index = {} if self.plan.index is None else {"index": self.plan.index}
+            settings["releases"] = {"directory": str(node_state / "releases"), "creators": [user], **index}
         settings |= keys.write(node, self.network.deployment) | self._api_settings(
             AGENTS_PORT, self.network.operators, name
         )

@@ -4,11 +4,14 @@ import asyncio
 import json
 import time
 from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import urlencode
 from urllib.request import urlopen
 
 import pytest
 from containers.compose import NODES, Compose, compose_project
 from effort import PATIENCE
+from wheel_samples import locked, write_wheel
 
 from hourglass.testing.nats_server import free_port
 
@@ -17,6 +20,17 @@ pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
 ORACLE = "/examples/price_oracle/workflow.py:quick"
 PATIENCE_S = 120.0 * PATIENCE
 EXECUTE = ("workflow", "execute", "price-oracle-quick", "--input", "ETH/USD", "-o", "json")
+RELEASE = """
+import sample_library
+from hourglass import Context, Workflow
+
+answer = Workflow("answer")
+
+
+@answer.immediate(operator_set=1, threshold="100%", timeout="10m")
+async def compute(ctx: Context) -> int:
+    return sample_library.VALUE
+"""
 
 
 @pytest.fixture(scope="module")
@@ -26,10 +40,22 @@ def prometheus() -> int:
 
 
 @pytest.fixture(scope="module")
-def compose(images: None, prometheus: int, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Compose]:
+def wheels(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The network's folder of wheels."""
+    folder = tmp_path_factory.mktemp("wheels")
+    folder.chmod(0o755)
+    return folder
+
+
+@pytest.fixture(scope="module")
+def compose(
+    images: None, prometheus: int, wheels: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Compose]:
     """The running network, with the oracle registered. Every test leaves it running."""
     folder = tmp_path_factory.mktemp("network")
-    with compose_project(folder, PROMETHEUS_PORT=str(prometheus), API_PORT="0") as run:
+    with compose_project(
+        folder, PROMETHEUS_PORT=str(prometheus), API_PORT="0", WHEELS=str(wheels), INDEX=""
+    ) as run:
         run("up", "-d")
         run("run", "--rm", "hourglass", "workflow", "register", ORACLE)
         yield run
@@ -41,6 +67,20 @@ def completes(compose: Compose) -> bool:
 
 def test_one_command_brings_up_a_network_of_containers_that_works(compose: Compose) -> None:
     assert completes(compose)
+
+
+def test_release_with_a_dependency_runs_on_every_operator(
+    compose: Compose, wheels: Path, tmp_path: Path
+) -> None:
+    dependency = locked(write_wheel(wheels, "sample_library", {"sample_library.py": "VALUE = 42"}))
+    tmp_path.chmod(0o755)
+    (tmp_path / "requirements.txt").write_text(f"{dependency} --hash=sha256:{dependency.hashes[0]}\n")
+    (tmp_path / "hourglass.yaml").write_text("workflows: [workflow.py]\n")
+    (tmp_path / "workflow.py").write_text(RELEASE)
+    in_project = "run", "--rm", "-v", f"{tmp_path}:/project:ro", "-w", "/project", "hourglass"
+    compose(*in_project, "release", "publish")
+    execution = json.loads(compose(*in_project, "workflow", "execute", "answer", "-o", "json"))
+    assert (execution["status"], int(execution["result"], 16)) == ("COMPLETED", 42)
 
 
 def test_restart_bus_replaces_every_server_and_keeps_the_answers(compose: Compose) -> None:
@@ -72,6 +112,18 @@ def test_prometheus_watches_every_node(compose: Compose, prometheus: int) -> Non
     until = time.monotonic() + PATIENCE_S
     while (states := _states(prometheus)) != ["up"] * 7:
         assert time.monotonic() < until, states
+        time.sleep(1)
+
+
+def test_prometheus_has_the_name_of_every_operator(compose: Compose, prometheus: int) -> None:
+    query = urlencode({"query": "count by (name) (hourglass_aggregator_operator_info)"})
+    until, expected = time.monotonic() + PATIENCE_S, {name for name in NODES if name.startswith("operator-")}
+    while True:
+        with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/query?{query}", timeout=PATIENCE_S) as answer:
+            names = {series["metric"]["name"] for series in json.load(answer)["data"]["result"]}
+        if names == expected:
+            return
+        assert time.monotonic() < until, names
         time.sleep(1)
 
 

@@ -67,7 +67,8 @@ def init(
         bool,
         typer.Option(
             "--accept-releases",
-            help="Make the agents run every release that the network's user publishes, without a delay.",
+            help="Make the agents run every release that the network's user publishes, without a delay. They "
+            "install dependencies from the index in PIP_INDEX_URL.",
         ),
     ] = False,
 ) -> None:
@@ -78,6 +79,7 @@ def init(
     file for other commands. Use the generated keys only for development: on a production network, operators create
     their own keys.
     """
+    from hourglass.operations.releases.package_index import find_index
     from hourglass.testing.remote_network import RemoteNetworkPlan, chown_recursively
 
     folder = folder.resolve()
@@ -98,6 +100,7 @@ def init(
         console_token=secrets.token_urlsafe() if servers else None,
         on_one_machine=not servers,
         accept_releases=accept_releases,
+        index=find_index(None),
     )
     asyncio.run(_write_network_files(plan, folder))
     if owner is not None:

@@ -20,3 +20,8 @@ def test_bus_servers_have_a_health_check_and_publish_no_port():
         assert services[name]["stop_signal"] == "SIGUSR2"
         assert "ports" not in services[name]
     assert 'http: "127.0.0.1:8222"' in (COMPOSE.parent / "nats.conf").read_text("utf-8")
+
+
+def test_every_service_rotates_its_log():
+    for name, service in yaml.safe_load(COMPOSE.read_text("utf-8"))["services"].items():
+        assert {"max-size", "max-file"} <= set(service["logging"]["options"]), name
