@@ -77,7 +77,7 @@ async def operator_on(machine: Machine) -> AsyncIterator[Operator]:
         port, config = await free_port(), load_network(network.network_file)
         _install_operator(machine, network, port)
         _install_aggregator(machine, network)
-        machine.run("systemctl", "start", *UNITS)
+        await asyncio.to_thread(machine.run, "systemctl", "start", *UNITS)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)
             play.logs = lambda: {"systemd": machine.log()}
@@ -118,6 +118,7 @@ def _install_operator(machine: Machine, network: LocalNetwork, api_port: int, in
         (signer / "config.yaml").read_text().replace(str(signer), f"/etc/{signer_user}")
     )
     settings["journal"] = f"/var/lib/{signer_user}/journal.sqlite"
+    settings["journal_trusted_s"] = 3_600  # on a busy machine, a restart can outlast the default
     settings["key_locks"] = "/run/lock/hourglass"
     socket = f"/run/{socket_folder}/signer.sock"
     settings["listen"] = {"socket": socket, "users": [int(machine.run("id", "-u", agent_user))]}
