@@ -10,7 +10,7 @@ from hourglass.bus.store import BundleStore
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError, HourglassError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.runtime.address_guard import AddressGuard
+from hourglass.runtime.address_guard import AddressGuard, host_of
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.redaction import redact
 
@@ -70,7 +70,8 @@ async def fetch_bundle(
         # Mirrors are named by number, because the URL is the author's text.
         sources[f"Mirror {number}"] = partial(download, url, size)
         try:
-            guard.check_url(url)
+            parsed = guard.check_url(url)
+            guard.require_allowed(host_of(parsed), parsed.port)
         except Exception:  # reported when the mirror's turn comes
             refused.add(f"Mirror {number}")
     failures: list[str] = []

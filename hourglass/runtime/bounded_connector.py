@@ -14,6 +14,7 @@ from typing import Any
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
 from aiohttp.client_reqrep import ConnectionKey
+from aiohttp.connector import Connection
 
 from hourglass.secrets.files import build_client_tls_context
 
@@ -21,6 +22,10 @@ MAX_RESPONSES = 16
 """The limit on responses to one request, including interim (1xx) ones."""
 MAX_HANDSHAKE_BYTES = 256 * 1024
 """Maximum size of a server's handshake. OpenSSL accepts certificate chains of up to 100 KiB."""
+
+
+class NoTunnelError(aiohttp.ClientConnectionError):
+    """The proxy sent no valid response to CONNECT, so the request was not sent."""
 
 
 class BoundedConnector(aiohttp.TCPConnector):
@@ -35,6 +40,17 @@ class BoundedConnector(aiohttp.TCPConnector):
         super().__init__(ssl=tls or _system_tls_context(), **options)
         self._factory = partial(_BoundedHandler, self._loop)  # type: ignore[assignment]
         self._idle: list[_BoundedHandler] = []
+
+    async def connect(self, req: aiohttp.ClientRequest, *arguments: Any, **options: Any) -> Connection:
+        """Raise NoTunnelError where aiohttp reports a proxy's failure as if the server had received the request."""
+        try:
+            return await super().connect(req, *arguments, **options)
+        except (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, TimeoutError):
+            raise
+        except aiohttp.ClientError:
+            if req.proxy is None:
+                raise
+            raise NoTunnelError from None
 
     def _release(self, key: ConnectionKey, protocol: ResponseHandler, *, should_close: bool = False) -> None:
         assert isinstance(protocol, _BoundedHandler)

@@ -7,6 +7,7 @@ from yarl import URL
 
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
+from hourglass.runtime.bounded_connector import NoTunnelError
 
 FORBIDDEN, PROXY_AUTHENTICATION_REQUIRED = 403, 407
 INTERNAL_NAME = re.compile(r"[^.]+|.*\.(?:localhost|localdomain|local|internal|arpa|corp|home|lan|svc)")
@@ -37,6 +38,8 @@ async def send_through(
             if error.status == PROXY_AUTHENTICATION_REQUIRED
             else f"returned status {error.status}"
         )
+    except NoTunnelError:
+        problem = "opened no tunnel"
     except aiohttp.ClientConnectorError as error:
         if (error.host, error.port) != (proxy.raw_host, proxy.port):
             raise

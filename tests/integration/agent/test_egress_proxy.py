@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass, field
 from hashlib import sha256
+from ipaddress import ip_network
 from math import inf
 from pathlib import Path
 from typing import Any
@@ -18,6 +19,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from connect_proxy import BASIC, PASSWORD, USER, Proxy, open_proxy
+from guides import blocks
 from structlog.testing import capture_logs
 
 from agent.egress.config import EgressConfig
@@ -37,6 +39,7 @@ from hourglass.errors import ChainError, ConfigError, RefusedError, ReleaseError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
 from hourglass.releases.index_requests import request_index
+from hourglass.runtime.address_guard import NON_PUBLIC
 from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.redaction import redact
 from hourglass.settings.loading import check_settings, parse_raw_settings
@@ -75,6 +78,9 @@ class World:
             async for message in connection:
                 await connection.send_json({"jsonrpc": "2.0", "id": message.json()["id"], "result": "0x1"})
             return connection
+        if request.path == "/hang-up":
+            assert request.transport is not None
+            request.transport.abort()
         if "to" in request.query:
             return web.Response(status=302, headers={"Location": request.query["to"]})
         return web.Response(body=request.headers.get("X-API-Key", "").encode() or BODY)
@@ -354,3 +360,42 @@ def test_proxy_password_is_redacted_from_the_logs(monkeypatch: pytest.MonkeyPatc
     node_start.register_secrets_for_redaction(config)
     assert not has_credentials(config)
     assert not has_credentials(redact(f"{config.proxy} {PASSWORD} {BASIC}", known))
+
+
+async def test_host_process_reaches_a_proxy_over_tls(world: World) -> None:
+    proxy = await world.stack.enter_async_context(open_proxy(server_tls("localhost.pem")))
+    host = await world.host(proxy=proxy.url("localhost"))
+    assert [await get(host, world.url()) for _ in range(2)] == [BODY] * 2
+
+
+@pytest.mark.parametrize("answer", [b"", b"\x05\xff\r\n\r\n"], ids=["hangs up", "speaks no HTTP"])
+async def test_proxy_that_opens_no_tunnel_is_named_and_a_post_is_retried(world: World, answer: bytes) -> None:
+    world.proxy.broken_answers = [answer] * 2
+    gateway = await world.gateway(retries=0)
+    assert await reply_to(gateway, world.url()) == {
+        "reason": "http_unreachable",
+        "detail": f"{API}: the operator's proxy opened no tunnel.",
+    }
+    egress = Egress(DECLARED, [], await world.gateway())
+    assert (await egress.serve(["POST", world.url(), [], b"order", None, None], inf)).get("body") == BODY
+    assert len(world.seen) == 1
+
+
+async def test_post_that_went_through_the_tunnel_is_not_retried(world: World) -> None:
+    egress = Egress(DECLARED, [], gateway := await world.gateway())
+    assert await get(gateway, world.url()) == BODY
+    for count in (2, 3):  # in a reused tunnel, and in a new one
+        reply = await egress.serve(["POST", world.url(path="/hang-up"), [], b"order", None, None], inf)
+        assert (reply["reason"], len(world.seen)) == ("http_failed", count)
+
+
+def test_squid_rules_in_the_guide_refuse_what_the_guard_refuses() -> None:
+    (rules,) = [block for block in blocks("docs/operators/secrets-and-egress.md", "text") if "acl " in block]
+    denied = [ip_network(word) for line in rules.splitlines() for word in line.split()[3:]]
+    # A connection to `::` reaches the proxy's own machine.
+    local = map(ip_network, ("::/128", "::1/128", "64:ff9b:1::/48", "fc00::/7", "fe80::/10", "fec0::/10"))
+    assert [
+        network
+        for network in (*NON_PUBLIC, *local)
+        if not any(network[0] in rule and network[-1] in rule for rule in denied)
+    ] == []

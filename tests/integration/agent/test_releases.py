@@ -71,6 +71,7 @@ from hourglass.releases.index_requests import request_index
 from hourglass.releases.manifest import Dependency, Manifest, WorkflowEntry
 from hourglass.releases.wheel_index import IndexFile, usable_wheels
 from hourglass.runtime import work_budget
+from hourglass.runtime.address_guard import AddressGuard
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, OperatorSetId
@@ -670,8 +671,11 @@ async def test_malformed_mirror_costs_the_minimum(monkeypatch: pytest.MonkeyPatc
         charges.append(size)
 
     monkeypatch.setattr(work_budget.Work, "admit", admit)
+    mirrors, guard = ("x", "https://mirror.example.test/"), AddressGuard(allowed_hosts=())
     with pytest.raises(RefusedError):
-        await fetch.fetch_bundle(ALICE, ONE.digest, 2**23, ("x", "y"), MemoryStore(), max_bytes=2**23)
+        await fetch.fetch_bundle(
+            ALICE, ONE.digest, 2**23, mirrors, MemoryStore(), max_bytes=2**23, guard=guard
+        )
     assert charges == [2**23, fetch.MIN_CHARGE_BYTES, fetch.MIN_CHARGE_BYTES]
 
 
