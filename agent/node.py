@@ -109,7 +109,11 @@ async def run(
         readiness = Readiness(
             node.not_ready_reason,
             (*dependencies.checks, *own_checks),
-            lambda: [*node.io.outdated_peers.warnings(), *node.io.missed_ticks.warnings()],
+            lambda: [
+                *node.io.outdated_peers.warnings(),
+                *node.io.missed_ticks.warnings(),
+                *node.releases.warnings(),
+            ],
         )
         exposition = MetricsExporter(
             COMMON, config, dependencies, readiness, partial(node.io.metrics.metric_families, node)

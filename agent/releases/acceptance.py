@@ -67,6 +67,12 @@ class Acceptance:
         matches = [baseline for baseline in self._baselines() if self._permissions(baseline) == permissions]
         return matches[0] if permissions and matches and self._suspending_release() is None else None
 
+    def without_listing(self, digest: bytes) -> "Acceptance":
+        """Return the acceptance that would apply if the operator removed the release from `decisions`."""
+        return replace(
+            self, listings={other: each for other, each in self.listings.items() if other != digest}
+        )
+
     def label(self, digest: bytes) -> str:
         """Return the decision and its source, as in `Record.decision`."""
         listing, command = self.listings.get(digest), self._command(digest)
@@ -82,14 +88,18 @@ class Acceptance:
         """Map each release to the earlier release of its project with which a review compares it, if there is one.
 
         That is the latest release that is still accepted, and that the operator has approved or the agent has run.
+        If the creator has a baseline, only approvals count, or the diff would hide code that nobody was asked to read.
         `projects` has the project of each announced release, oldest first.
         """
         previous: dict[bytes, bytes] = {}
         latest: dict[str, bytes] = {}
+        has_baseline = bool(self._baselines())
         for digest, project in projects.items():
             if project in latest:
                 previous[digest] = latest[project]
-            is_known = self.decision(digest) is Decision.APPROVED or self.records[digest].has_loaded
+            is_known = self.decision(digest) is Decision.APPROVED or (
+                self.records[digest].has_loaded and not has_baseline
+            )
             if is_known and self.hold(digest, 0) is None:
                 latest[project] = digest
         return previous
@@ -110,9 +120,15 @@ class Acceptance:
         `reject` without `--creator` writes a decision for every creator, so a command counts only if this creator has
         announced the digest.
         """
+        # Each waiting release repeats this scan, so it skips the undecided records, whose number the creator controls.
+        decided = [
+            digest
+            for digest, record in self.records.items()
+            if record.is_rejected or self.commands.get(digest)
+        ]
         rejected = (
             digest
-            for digest in (*self.listings, *self.records)
+            for digest in (*self.listings, *decided)
             if self.listings.get(digest) is not Listing.EXCLUDED
             and self.decision(digest) in (Decision.REJECTED, Decision.UNREADABLE)
         )

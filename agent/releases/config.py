@@ -15,6 +15,8 @@ from hourglass.runtime.address_guard import parse_private_host
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home, normalize_address
 
 MAX_CREATORS = 256
+DIGEST_PATTERN = "0x[0-9a-fA-F]{64}"
+OPERATOR_SET_PATTERN = "(0x[0-9a-fA-F]{40})/([0-9]{1,10})"
 POLICY_SETTINGS = frozenset({"delay_s", "decisions", "operator_sets"})
 """The settings of a creator that only the agent's own process reads. Changing them restarts no release."""
 
@@ -68,7 +70,7 @@ class CreatorConfig(StrictModel):
         if not isinstance(decisions, dict):
             return decisions
         # YAML reads an unquoted digest as a number, in which a missing digit would go unnoticed.
-        if not all(isinstance(key, str) and re.fullmatch("0x[0-9a-fA-F]{64}", key) for key in decisions):
+        if not all(isinstance(key, str) and re.fullmatch(DIGEST_PATTERN, key) for key in decisions):
             raise ValueError("write each digest in quotes, as 0x and 64 hex digits")
         normalized = {digest.lower(): decision for digest, decision in decisions.items()}
         if len(normalized) < len(decisions):
@@ -103,7 +105,7 @@ class CreatorConfig(StrictModel):
 
 
 def _normalize_operator_set(name: str) -> str:
-    match = re.fullmatch("(0x[0-9a-fA-F]{40})/([0-9]{1,10})", name)
+    match = re.fullmatch(OPERATOR_SET_PATTERN, name)
     if match is None:
         raise ValueError("write each operator set as the AVS's address, a slash and the set's number")
     return f"{normalize_address(match[1])}/{int(match[2])}"

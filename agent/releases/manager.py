@@ -19,6 +19,7 @@ from agent.releases.port import CreatorSummary, NoReleases, ReleaseId, ReleaseRe
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
 from hourglass.chain.port import Chain
 from hourglass.errors import ConfigError, HourglassError
+from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.releases import ReleaseState, encode_operator_sets, encode_release_states
@@ -41,6 +42,7 @@ class ReleaseManager:
         self._followers: dict[Address, asyncio.Task[None]] = {}
         self._advertised: dict[Address, dict[bytes, ReleaseState]] | None = None
         self._metadata: dict[str, str] = {}
+        self._has_unapplied_change = False
 
     @classmethod
     @asynccontextmanager
@@ -98,6 +100,14 @@ class ReleaseManager:
         releases = self._creators.get(creator)
         allowed = None if releases is None else releases.config.operator_sets
         return allowed is not None and str(operator_set) not in allowed
+
+    def warnings(self) -> list[HourglassError]:
+        """Return a warning while the settings file has changes that the agent cannot apply."""
+        detail = (
+            "The agent cannot apply its changed settings file, so new decisions on releases may not be in force, and a "
+            "restart may fail. The agent's log has the cause."
+        )
+        return [ConfigError(Reason.INVALID_CONFIG, detail)] if self._has_unapplied_change else []
 
     def reports(self) -> list[ReleaseReport]:
         """Return a report on each announced release. Each creator's latest release comes first."""
@@ -178,13 +188,16 @@ class ReleaseManager:
                 if pending is not None and pending != self._config:
                     await self._apply_change(pending)
                     log.info("applied the changed `releases` setting", creators=len(pending.creators))
-                pending = None
+                if pending is not None:
+                    self._has_unapplied_change, pending = False, None
             except HourglassError as error:
+                self._has_unapplied_change = True
                 if not is_retry:
                     log.warning(
                         "the changed settings are invalid; the earlier ones stay in use", detail=error.detail
                     )
             except Exception:
+                self._has_unapplied_change = True
                 if not is_retry:
                     log.exception("the changed settings could not be applied; the earlier ones stay in use")
 

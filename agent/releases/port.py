@@ -10,7 +10,7 @@ from agent.performers.port import Performer
 from agent.sandbox.quota import Quota
 from hourglass.chain.port import Chain
 from hourglass.chain.releases import Announcement
-from hourglass.errors import HandlerError
+from hourglass.errors import HandlerError, HourglassError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets
 from hourglass.workflow.identifiers import Address, OperatorSetId
@@ -84,6 +84,10 @@ class Releases(Protocol):
         """Return True if the operator accepts the creator only in other operator sets."""
         ...
 
+    def warnings(self) -> list[HourglassError]:
+        """Return a warning while the settings file has changes that the agent cannot apply."""
+        ...
+
     def reports(self) -> list[ReleaseReport]:
         """Return a report on each announced release. Each creator's latest release comes first."""
         ...
@@ -135,6 +139,10 @@ class NoReleases:
     def is_barred(self, creator: Address, operator_set: OperatorSetId) -> bool:
         """Return False, because no creator is bound to operator sets."""
         return False
+
+    def warnings(self) -> list[HourglassError]:
+        """Return no warnings."""
+        return []
 
     def reports(self) -> list[ReleaseReport]:
         """Return no reports."""

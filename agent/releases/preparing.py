@@ -89,10 +89,8 @@ class Preparer:
             async with runtime.start(installation, protected_paths(self._state.shared)) as code:
                 self._state.update(job.digest, loaded_in=runtime.fingerprint)
                 job.code = code
-                is_accepted = self._state.records[job.digest].is_accepted or self._state.is_allowed(job)
-                self._state.update(job.digest, has_loaded=True, is_accepted=is_accepted, failure=None)
-                if self._state.acceptance.delay_for(job.digest) is not None and self._state.is_allowed(job):
-                    self._state.update(job.digest, needs_no_approval=True)
+                self._state.update(job.digest, has_loaded=True, failure=None)
+                self._keep_accepted(job)
                 self._state.update(
                     job.digest, definitions=tuple(sorted(map(bytes.hex, code.definition_hashes)))
                 )
@@ -109,6 +107,14 @@ class Preparer:
             )
         except Exception as error:
             self._fail(job.digest, *self._state.describe(error))
+
+    def _keep_accepted(self, job: Job) -> None:
+        """Record that the release has run, unless only its entry in `decisions` accepts it, which can be removed."""
+        acceptance = self._state.acceptance.without_listing(job.digest)
+        if self._state.is_allowed(job) and acceptance.hold(job.digest, self._state.now) is None:
+            self._state.update(job.digest, is_accepted=True)
+            if acceptance.delay_for(job.digest) is not None:
+                self._state.update(job.digest, needs_no_approval=True)
 
     async def _prepare(self, job: Job, announcement: Announcement) -> Installation | None:
         """Download the release, and install it if the job may run it."""

@@ -80,8 +80,10 @@ class FolderKeeper:
         records = dict(self._state.records)
         # The history goes first, so that a crash can repeat a line, but cannot lose one.
         if lines := self._state.unsaved_history[:]:
-            await self._state.installer.in_thread(self._state.installer.folder.append_history, lines)
-            del self._state.unsaved_history[: len(lines)]
+            # The records hold rejections, so a failure here must not keep them from being saved.
+            async with self._state.reporting("cannot write the history of decisions"):
+                await self._state.installer.in_thread(self._state.installer.folder.append_history, lines)
+                del self._state.unsaved_history[: len(lines)]
         if _coarse(records) != _coarse(self._saved):
             await self._state.installer.in_thread(self._state.installer.folder.write_records, records)
             self._saved = records

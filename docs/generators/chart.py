@@ -10,6 +10,7 @@ from pydantic import BaseModel
 from pydantic.json_schema import models_json_schema
 
 from agent.config import AgentConfig, SignerConfig
+from agent.releases.config import DIGEST_PATTERN, OPERATOR_SET_PATTERN
 from aggregator.config import AggregatorConfig
 
 PROGRAMS: dict[str, type[BaseModel]] = {
@@ -77,6 +78,10 @@ def schema() -> str:
         definitions[model.__name__]["required"] = [
             setting for setting in required if setting not in ADDED_BY_THE_CHART
         ]
+    # Changing these restarts no pod, so a typo would not fail the rollout.
+    creator = definitions["CreatorConfig"]["properties"]
+    creator["decisions"]["propertyNames"] = {"pattern": f"^{DIGEST_PATTERN}$"}
+    creator["operator_sets"]["anyOf"][0]["items"]["pattern"] = f"^{OPERATOR_SET_PATTERN}$"
     values_schema = {
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Values of the Hourglass chart",

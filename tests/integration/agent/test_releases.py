@@ -1414,3 +1414,50 @@ async def test_status_api_sends_few_bundles_at_a_time_and_only_announced_ones(
         world.announced[ALICE].clear()
         await world.polls()
         assert (await client.get(path)).status == 404
+
+
+@pytest.mark.parametrize(
+    ("listing", "delay_s", "refusal"),
+    [("baseline", None, Reason.RELEASE_UNAPPROVED), ("approved", 100, Reason.RELEASE_DELAYED)],
+)
+async def test_release_stops_when_its_approval_leaves_the_settings(
+    world: World, listing: str, delay_s: int | None, refusal: Reason
+) -> None:
+    world.publish(ONE)
+    async with world.agent(delay_s=delay_s, decisions=decisions(**{listing: ONE})):
+        assert await world.call(ONE) == b"one"
+        await world.manager.configure(world.config(delay_s=delay_s))
+        assert await world.call(ONE) is refusal
+
+
+async def test_records_are_saved_although_the_history_cannot_be_written(world: World) -> None:
+    (history := world.folder.path / "history.jsonl").mkdir(parents=True)
+    world.publish(ONE)
+    world.folder.write_decision(ONE.digest, Decision.REJECTED)
+    async with world.agent(delay_s=None):
+        await until(lambda: getattr(world.folder.read_records().get(ONE.digest), "is_rejected", False))
+        history.rmdir()
+        await until(lambda: history.exists() and "rejected_by_command" in history.read_text())
+
+
+async def test_agent_warns_for_as_long_as_changed_settings_are_not_in_use(world: World) -> None:
+    changes: list[ReleasesConfig | None] = []
+
+    def changed_settings() -> ReleasesConfig | None:
+        if changes and changes[-1] is None:
+            changes.pop()
+            raise ConfigError(Reason.INVALID_CONFIG, "A digest is too short.")
+        return changes.pop() if changes else None
+
+    sources = Sources(
+        world, world.head_time, lambda creator: ConfinedRuntime(creator, world.store, {}, (), SharedSlots(8))
+    )
+    async with ReleaseManager.open(world.config(), sources, changed_settings) as manager:
+        for invalid in (None, world.config(egress={"ca_file": world.directory / "missing.pem"})):
+            assert not manager.warnings()
+            changes.append(invalid)
+            await until(manager.warnings)
+            await world.polls()
+            assert [warning.reason for warning in manager.warnings()] == [Reason.INVALID_CONFIG]
+            changes.append(world.config())
+            await until(lambda: not manager.warnings())

@@ -126,3 +126,10 @@ def test_rejection_overrides_an_approval_from_the_other_source(
 
 def test_approval_in_the_settings_does_not_reverse_a_rejection_whose_file_was_lost() -> None:
     assert status(acceptance({NEW: Listing.APPROVED}, {NEW: Record(0, is_rejected=True)})) is REJECTED
+
+
+def test_review_does_not_compare_with_code_that_a_baseline_accepted_unread() -> None:
+    records = {OTHER: replace(record(), has_loaded=True), NEW: record(hosts=("a.example", "b.example"))}
+    projects = dict.fromkeys((BASE, OTHER, NEW), "project")
+    assert acceptance(records=records).previous_releases(projects)[NEW] == BASE
+    assert acceptance({OTHER: Listing.APPROVED}, records).previous_releases(projects)[NEW] == OTHER

@@ -196,6 +196,24 @@ def test_a_misspelt_setting_is_refused_by_name_before_anything_runs(helm: Helm) 
     assert "'replicas' not allowed" in helm.refusal("agent", "--set", "replicas=2")
 
 
+@pytest.mark.parametrize(
+    ("setting", "valid", "invalid"),
+    [
+        ("decisions", {"0x" + "aB" * 32: "rejected"}, {"0x" + "a" * 63: "rejected"}),
+        ("operator_sets", ["0x" + "aB" * 20 + "/1"], ["1"]),
+    ],
+)
+def test_malformed_release_policy_is_refused_because_no_restart_would_reveal_it(
+    helm: Helm, setting: str, valid: object, invalid: object
+) -> None:
+    def arguments(value: object) -> tuple[str, str]:
+        creators = [{"address": "0x" + "11" * 20, setting: value}]
+        return "--set-json", "config.releases=" + json.dumps({"directory": "/releases", "creators": creators})
+
+    helm.render("agent", *arguments(valid))
+    assert "does not match pattern" in helm.refusal("agent", *arguments(invalid))
+
+
 def test_without_settings_it_says_what_to_do(helm: Helm) -> None:
     done = helm.run("template", RELEASE, str(CHART))
     assert done.returncode != 0
