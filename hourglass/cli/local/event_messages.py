@@ -20,6 +20,9 @@ from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 
+POLL_INTERVAL_S = 0.2
+"""Soon enough for a reader. Polling as often as the nodes do would take a quarter of an idle network's CPU time."""
+
 
 @dataclass(slots=True)
 class EventMessages:
@@ -108,7 +111,7 @@ async def print_events(
         if deliveries is None:
             return
         event_source = AllEvents(chain, (deliveries,))
-        events = watch(event_source, await chain.start_block(), network.chain.poll_interval_s)
+        events = watch(event_source, await chain.start_block(), POLL_INTERVAL_S)
         async with aclosing(events):
             async for item in events:
                 if isinstance(item, HeadAdvanced):
