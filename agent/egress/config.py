@@ -4,11 +4,14 @@ import re
 from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import IPv6Address
+from pathlib import Path
 from urllib.parse import unquote
 
 from pydantic import Field, field_validator
 
+from hourglass.errors import ConfigError
 from hourglass.runtime.cpu_budget import DEFAULT_SHARE
+from hourglass.secrets.files import decode_secret_text, read_key_file
 from hourglass.settings.secret_binding import SecretBinding, exact_hosts
 from hourglass.settings.types import FilePath, StrictModel
 from hourglass.workflow.declarations import MAX_PORT, is_host, is_secret_name
@@ -43,9 +46,14 @@ def check_mock_hosts(mocks: dict[str, str]) -> dict[str, str]:
 
 
 def check_proxy(url: str | None) -> str | None:
-    """Return the URL unchanged. Raises ValueError, without quoting the URL, unless it names an HTTP proxy."""
+    """Return the URL, which an absolute path supplies from a file.
+
+    Raises ValueError, without quoting the URL, unless it names an HTTP proxy.
+    """
     if url is None:
         return None
+    if url.startswith("/"):
+        url = _read_proxy_file(Path(url))
     match = PROXY_URL.fullmatch(url)
     if match is None or not _is_proxy_host(match["host"]) or not 0 < int(match["port"]) <= MAX_PORT:
         raise ValueError(
@@ -56,6 +64,13 @@ def check_proxy(url: str | None) -> str | None:
     if ":" in user or not (user + password).isascii():
         raise ValueError("use only ASCII in the proxy's user and password, and no colon in the user")
     return url
+
+
+def _read_proxy_file(path: Path) -> str:
+    try:
+        return decode_secret_text(path, read_key_file(path))
+    except ConfigError as error:
+        raise ValueError(f"cannot read the proxy's URL from {error.detail.removesuffix('.')}") from None
 
 
 def _is_proxy_host(host: str) -> bool:
@@ -87,8 +102,8 @@ class EgressConfig(StrictModel):
     """
     proxy: str | None = Field(default=None, repr=False)
     """The URL of an HTTP proxy for handlers' requests, mirrors and the package index, such as
-    `http://user:password@proxy.internal:3128`. The proxy resolves the names, so it must refuse private addresses.
-    Private hosts and mirrors are reached directly.
+    `http://user:password@proxy.internal:3128`, or the absolute path of a file that contains the URL. The proxy resolves
+    the names, so it must refuse private addresses. Private hosts and mirrors are reached directly.
     """
     mock_hosts: dict[str, str] = Field(default={})
     """For development: maps a host to the URL of a mock server on 127.0.0.1. The mock server receives that host's

@@ -86,3 +86,21 @@ def test_doctor_names_a_bound_operator_set_that_the_agent_does_not_serve(tmp_pat
     settings = load_node_settings(path, AgentConfig)
     (warning,) = _check_operator_sets(settings, settings.releases)
     assert f"bound to {ADDRESS}/2," in str(warning)
+
+
+def test_proxy_from_a_file_stays_with_its_creator_when_another_is_removed(tmp_path: Path) -> None:
+    def write_creators(*numbers: int) -> None:
+        creators = [{"address": "0x" + f"{n}" * 40, "egress": {"proxy": f"{tmp_path}/{n}"}} for n in numbers]
+        path.write_text(yaml.safe_dump(SETTINGS | {"releases": {"directory": "r", "creators": creators}}))
+
+    path = tmp_path / "agent.yaml"
+    write_creators(1, 2)
+    with pytest.raises(ConfigError, match=f"the proxy's URL from {tmp_path}/1: No such file"):
+        load_node_settings(path, AgentConfig)
+    for number in (1, 2):
+        (tmp_path / f"{number}").write_text(f"\ufeffhttp://user-{number}:password@127.0.0.1:1\r\n")
+    file = SettingsFile(path, load_node_settings(path, AgentConfig).releases)
+    write_creators(2)
+    assert file.changed_releases() is None
+    (kept,) = file.changed_releases().creators
+    assert kept.egress.proxy == "http://user-2:password@127.0.0.1:1"
