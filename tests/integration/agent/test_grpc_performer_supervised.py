@@ -116,8 +116,9 @@ async def test_one_that_never_serves_is_started_again_and_work_is_told_why(
     start: Start, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     starts = tmp_path / "starts"
-    hangs = f"import time; open({str(starts)!r}, 'a').write('x'); time.sleep(60)"
-    performer = await start(command=(sys.executable, "-c", hangs), start_timeout_s=0.5)
+    # A shell, because on a busy machine Python takes longer than the timeout to start.
+    hangs = ("sh", "-c", 'printf x >> "$0"; exec sleep 60', str(starts))
+    performer = await start(command=hangs, start_timeout_s=0.5)
     with pytest.raises(HandlerError) as caught:
         await performer.perform(task(b"abc"), 1.0)
     assert caught.value.reason is Reason.PERFORMER_UNREACHABLE
