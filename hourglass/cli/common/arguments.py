@@ -283,15 +283,6 @@ async def require_latest_workflow(chain: "Chain", creator: Address, name: str) -
     return workflow
 
 
-async def fetch_execution_workflow(chain: "Chain", execution: ExecutionId) -> "RegisteredWorkflow":
-    """Return the workflow that an execution runs. Raises ConfigError(UNKNOWN_NAME) for an unknown execution."""
-    view = await chain.execution(execution)
-    found = None if view is None else await chain.workflow(view.workflow_id)
-    if found is None:
-        raise unknown_name_error(f"The chain has no execution 0x{execution.hex()}.")
-    return found
-
-
 def parse_payload(text: str, option: str = "--input") -> bytes:
     """Parse a payload given as UTF-8 text, 0x-prefixed hex or @FILE. Raises ConfigError(INVALID_CONFIG)."""
     try:

@@ -92,6 +92,16 @@ class Context:
         """Parse the given address, or return the account's address if none is given. Raises ConfigError."""
         return parse_address_argument(named) if named else self.account.address
 
+    def operator(self, named: str | None) -> "Address":
+        """Like `address`, but with an agent's settings the default is its operator, whichever account pays."""
+        from hourglass.cli.common.node_network import AgentNetwork
+
+        if named or not isinstance(network := self.network, AgentNetwork):
+            return self.address(named)
+        if network.operator:
+            return parse_address_argument(network.operator)
+        return (load_paying_account(network) if self._key or self._safe else self.account).address
+
     async def chain(self) -> "EvmChain":
         """Return the chain client, connecting on first use. Raises ConfigError or ChainError."""
         from hourglass.chain.client import EvmChain

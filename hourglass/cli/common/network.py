@@ -32,9 +32,8 @@ NetworkOption = Annotated[
         "--network",
         "-n",
         envvar=NETWORK_ENV_VAR,
-        help=f"Network file (YAML). Default: {DEFAULT_NETWORK_FILE} in the current or a parent directory, "
-        "as written by "
-        "`hourglass dev`.",
+        help=f"Network file (YAML), or a node's settings. Default: {DEFAULT_NETWORK_FILE} in the current or a "
+        "parent directory, as written by `hourglass dev`.",
     ),
 ]
 NetworkOrNone = Annotated[
@@ -88,7 +87,13 @@ def _load_file(path: Path, was_found: bool) -> "NetworkConfig":
     from hourglass.settings.loading import check_settings, read_raw_settings
 
     given = read_raw_settings(path)
-    settings = check_settings(given, NetworkConfig)
+    settings = None
+    names = set(given.values) if isinstance(given.values, dict) else set()
+    if not was_found and not names <= NetworkConfig.model_fields.keys():
+        from hourglass.cli.common.node_network import load_node_network
+
+        settings = load_node_network(path, names)
+    settings = settings or check_settings(given, NetworkConfig)
     if was_found:
         _check_secrets(path, given, settings)
     # Workflows that this command loads use the chain ID to find their contract addresses.

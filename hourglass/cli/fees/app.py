@@ -11,7 +11,6 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import (
     ExecutionArgument,
-    fetch_execution_workflow,
     parse_address_argument,
     parse_execution_id,
 )
@@ -21,12 +20,20 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.fees.claims import Claim, collect, decline_unprofitable, find_unclaimed, read_claims
-from hourglass.cli.fees.shares import PhaseShares
-from hourglass.cli.fees.stream_bills import StreamBill
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import ConfigError
-from hourglass.operations.arguments import resolve_phase
+from hourglass.operations.arguments import fetch_execution_workflow, resolve_phase
+from hourglass.operations.pay.claims import (
+    Claim,
+    collect,
+    decline_unprofitable,
+    find_unclaimed,
+    read_claims,
+    read_gas_price_wei,
+)
+from hourglass.operations.pay.credit import find_vaults, withdraw_credit
+from hourglass.operations.pay.shares import PhaseShares
+from hourglass.operations.pay.stream_bills import StreamBill
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
@@ -50,13 +57,14 @@ DAY_S = 86_400
 async def show_(
     context: Context,
     address: Annotated[
-        str | None, typer.Argument(help="The account's address. Default: the account in the network file.")
+        str | None,
+        typer.Argument(help="The account's address. Default: the operator or the account in the settings."),
     ] = None,
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
     """Show the fee vault's prices, and an account's credit."""
-    account = context.address(address)
+    account = context.operator(address)
     with show_progress("Querying the fee vault"):
         chain = await context.chain()
         fee_vault = await _find_vault(chain, vault)
@@ -84,7 +92,10 @@ async def claim(
         str | None, typer.Argument(help="The phase's name or zero-based index. Default: all phases.")
     ] = None,
     operator: Annotated[
-        str | None, typer.Option(help="The operator's address. Default: the sending account.")
+        str | None,
+        typer.Option(
+            help="The operator's address. Default: the operator of an agent's settings, or the sending account."
+        ),
     ] = None,
     from_block: Annotated[
         int | None, typer.Option(min=0, help="Search only the shares that were settled from this block on.")
@@ -95,24 +106,26 @@ async def claim(
     """Claim an operator's pay for completed phases and settled stream ticks, and add it to the operator's credit.
 
     Without EXECUTION, claims all shares in batches, which costs much less gas for each. A share that is worth less
-    than its gas is left for later.
+    than its gas is left for later. Any other claim that costs more gas than it pays gets a warning.
 
     Anyone may claim on behalf of any operator. Exits with 1 if there was nothing to claim.
     """
-    operator_address = context.address(operator)
+    operator_address = context.operator(operator)
     if execution is not None and from_block is not None:
         raise invalid_config_error("--from-block searches all executions: omit it, or omit EXECUTION.")
     execution_id = None if execution is None else parse_execution_id(execution)
     payer = await context.payer()
     with show_progress("Finding the shares"):
+        gas_price_wei = await read_gas_price_wei(payer.chain)
         if execution_id is None:
             claims = await _find_all_claims(payer.chain, vault, operator_address, from_block)
+            claims = decline_unprofitable(claims, gas_price_wei)
         else:
             paid_vault = await _find_paid_vault(payer.chain, vault, execution_id)
             claims = await _find_claims(PhaseShares(paid_vault, execution_id, operator_address), phase)
     rows = [
         claim.as_row() if execution else {"execution": f"0x{claim.execution.hex()}"} | claim.as_row()
-        for claim in await collect(payer, claims)
+        for claim in await collect(payer, claims, gas_price_wei)
     ]
     if not rows:
         print_note(f"{operator_address} has no unclaimed shares.")
@@ -186,14 +199,10 @@ async def withdraw(
     selected_tokens = (
         None if token is None else (None if token == NO_TOKEN else parse_address_argument(token),)
     )
-    payer, rows = await context.payer(), []
+    payer = await context.payer()
     fee_vault = await _find_vault(payer.chain, vault)
-    for token_address in selected_tokens or await fee_vault.tokens():
-        amount = await fee_vault.credit(token_address, payer.address)
-        if amount:
-            await payer.send(fee_vault.build_withdraw_call(token_address, receiver), "Paying out")
-            currency = await read_currency(payer.chain, token_address)
-            rows.append({"withdrawn": currency.format_amount(amount), "to": str(receiver or payer.address)})
+    amounts = await withdraw_credit(payer, fee_vault, selected_tokens or await fee_vault.tokens(), receiver)
+    rows = [{"withdrawn": amount, "to": str(receiver or payer.address)} for amount in amounts]
     if not rows:
         print_note(f"{payer.address} has no credit in {fee_vault.address}.")
     print_rows(output, "Paid out", rows)
@@ -281,11 +290,10 @@ async def _find_all_claims(
     chain: EvmChain, address: str | None, operator: Address, from_block: int | None
 ) -> list[Claim]:
     """Return an operator's unclaimed shares in the vault at `address`, or in every vault that has been in use."""
-    start, last = await chain.start_block(), (await chain.head()).number
-    vaults = [] if address else await FeeVault.find_installed(chain, start, last)
+    start, vaults = await chain.start_block(), [] if address else await find_vaults(chain)
     current = await FeeVault.find(chain) if vaults else await _find_vault(chain, address)
-    if current is not None and current not in vaults:
-        vaults.append(current)
+    if current is not None and not vaults:
+        vaults = [current]
     claims = []
     for vault in vaults:
         found = await find_unclaimed(
@@ -296,8 +304,7 @@ async def _find_all_claims(
                 f"Some shares are in a replaced vault. To withdraw them, pass --vault {vault.address}."
             )
         claims += found
-    fees = await chain.fees()
-    return decline_unprofitable(claims, fees.base_fee_wei + fees.priority_fee_wei)
+    return claims
 
 
 async def _price_fields(vault: FeeVault) -> dict[str, Any]:

@@ -5,7 +5,6 @@ from typing import Any
 
 import typer
 
-from hourglass.cli.common.arguments import fetch_execution_workflow
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.progress import await_with_progress, show_progress
@@ -18,7 +17,7 @@ from hourglass.extensions.delivery.contracts.port import DeliveryArguments, Deli
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import is_delivery_complete
-from hourglass.operations.arguments import resolve_phase
+from hourglass.operations.arguments import fetch_execution_workflow, resolve_phase
 from hourglass.operations.network_config import read_access_token
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId

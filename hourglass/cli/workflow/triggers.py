@@ -18,13 +18,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import PhaseView
 from hourglass.cli.common.aggregator_reports import fetch_network_approvals
-from hourglass.cli.common.arguments import fetch_execution_workflow
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
-from hourglass.operations.arguments import resolve_phase
+from hourglass.operations.arguments import fetch_execution_workflow, resolve_phase
 from hourglass.operations.cancelling import cancel
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.operations.payer import Payer

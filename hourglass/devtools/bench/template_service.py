@@ -38,8 +38,8 @@ from hourglass.extensions.delivery.contracts.port import DeliverResult, Delivery
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
-from hourglass.operations import claims
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.pay import batches
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
 from hourglass.operations.project.templates import write_project
@@ -156,7 +156,7 @@ class TemplateService:
         await self.refund_previous()
         for operator in self.operators:
             owed = [call for execution in self.ended for call in execution.build_claims(operator.address)]
-            receipts = await claims.send_claims(operator, owed)
+            receipts = await batches.send_claims(operator, owed)
             for receipt in (*receipts, await operator.send(self.vault.build_withdraw_call(None, None))):
                 await self._record(Step.CLAIM, receipt)
 
@@ -349,7 +349,7 @@ async def open_template_service(folder: Path, template: str) -> AsyncIterator[Te
                     for account in operators
                 ],
             )
-            await payer.deploy(claims.CONTRACT, load_contract(claims.CONTRACT).bytecode)  # once per chain
+            await payer.deploy(batches.CONTRACT, load_contract(batches.CONTRACT).bytecode)  # once per chain
             await _reimburse_aggregator(payer, service)
             yield service
 

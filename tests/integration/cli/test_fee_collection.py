@@ -12,7 +12,7 @@ import pytest
 import yaml
 from fee_vaults import PRICES
 from shared_chain import SharedChain, evm
-from typer.testing import CliRunner
+from typer.testing import CliRunner, Result
 
 from hourglass.avs.changes import Change
 from hourglass.avs.config import FeesConfig
@@ -80,11 +80,12 @@ class Market:
         receipt: Any = await self.world.send(ExecuteWorkflow(workflow.workflow_id, b"", ETHER // 10))
         return receipt.events[0].event.execution_id
 
-    async def complete_phase(self) -> None:
+    async def complete_phase(self) -> Any:
         execution = await self.start(TWO_PHASES)
         await self.world.send(
             await self.world.build_result_submission(execution, FIRST, bytes(32), signers=[1, 2, 3, 4])
         )
+        return execution
 
     async def settle_stream(self, vault: FeeVault) -> None:
         chain, stream = evm(self.world), StreamId(await self.start(TICKER), FIRST, Attempt(1))
@@ -113,13 +114,14 @@ class Market:
         assert await meter.rate(None) == RATE
         await self.world.send(meter.build_settle_call(stream, 1, signed, {}))
 
+    async def run(self, *words: str) -> Result:
+        line = "fees", *words, "-o", "json", "--network", str(self.network_file)
+        return await asyncio.to_thread(CliRunner().invoke, app, line, catch_exceptions=False)
+
     async def claim(self, operator: int, *arguments: str) -> tuple[list[Any], list[int]]:
         """Run the command. Return its rows, and the gas of each transaction that it sent."""
         before, rpc = (await self.world.chain.head()).number, evm(self.world).rpc
-        words = "fees", "claim", *arguments, "--operator", str(OPERATORS[operator]), "-o", "json"
-        ran = await asyncio.to_thread(
-            CliRunner().invoke, app, (*words, "--network", str(self.network_file)), catch_exceptions=False
-        )
+        ran = await self.run("claim", *arguments, "--operator", str(OPERATORS[operator]))
         rows = json.loads(ran.stdout)
         assert ran.exit_code == (0 if any(row["claimed"] for row in rows) else 1)
         mined = range(before + 1, int(await rpc.request("eth_blockNumber"), 16) + 1)
@@ -207,6 +209,43 @@ async def test_the_avs_file_sets_a_tick_fee_only_on_a_meter_that_has_one(
     if isinstance(finding, Change):
         await market.world.send(finding.call)
     assert await meter.rate(None) == (StreamRate(0, 0, per_tick=7) if is_set else RATE)
+
+
+@pytest.mark.parametrize(("phase_fee", "is_warned"), [(1_000, True), (10**16, False)])
+async def test_a_claim_that_costs_more_gas_than_it_pays_gets_a_warning(
+    market: Market, phase_fee: int, is_warned: bool
+) -> None:
+    await market.install(phase_fee=phase_fee)
+    execution = await market.complete_phase()
+    ran = await market.run("claim", f"0x{execution.hex()}", "--operator", str(OPERATORS[1]))
+    assert (ran.exit_code, "! Claiming" in ran.stderr) == (0, is_warned)
+
+
+async def test_nodes_collect_their_pay_with_their_own_settings(market: Market, tmp_path: Path) -> None:
+    vault = await market.install()
+    await market.complete_phase()
+    network = yaml.safe_load(market.network_file.read_text())
+    # Neither a bus key nor a signing key exists, so the commands cannot have used one.
+    bus, missing = {"nkey_seed_file": str(tmp_path / "bus.nk")}, {"keystore": str(tmp_path / "bls.json")}
+    agent = {
+        "chain": network["chain"],
+        "bus": bus,
+        "journal": str(tmp_path / "journal"),
+        "workflows": ["flow.py:flow"],
+        "operator_sets": [{"avs": str(OPERATORS[0]), "number": 1, "bls_key": missing}],
+    }
+
+    market.network_file.write_text(yaml.safe_dump(agent | {"operator": str(OPERATORS[1])}))
+    assert (await market.run("claim", "--key", network["key"]["file"])).exit_code == 0
+    assert await vault.credit(None, OPERATORS[1]) > 0
+    assert json.loads((await market.run("show")).stdout)["account"] == str(OPERATORS[1])
+
+    aggregator = network | {"bus": bus, "api": {"port": 1}}
+    for settings in (aggregator, agent | {"operator_key": network["key"]}):
+        await market.world.send(vault.build_deposit_call(1, market.world.admin.address))
+        market.network_file.write_text(yaml.safe_dump(settings))
+        assert (await market.run("withdraw")).exit_code == 0
+        assert await vault.credit(None, market.world.admin.address) == 0
 
 
 async def test_a_share_worth_less_than_its_gas_is_claimed_only_by_name(market: Market) -> None:

@@ -11,7 +11,7 @@ import pytest
 from hourglass import Context, Workflow
 from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.fees.vault import RewardPool
-from hourglass.cli.fees.stream_bills import SettledStream
+from hourglass.operations.pay.stream_bills import SettledStream
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "concepts" / "monthly-costs.md").read_text("utf-8")

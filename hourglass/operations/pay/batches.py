@@ -19,15 +19,23 @@ async def send_claims(payer: Payer, claims: Sequence[CallContract]) -> list[Rece
 
     Raises ConfigError or ChainError.
     """
-    contract = load_contract(CONTRACT)
+    calls, _ = await batch_claims(payer, claims)
+    return [await payer.send(call, "Claiming") for call in calls]
+
+
+async def batch_claims(payer: Payer, claims: Sequence[CallContract]) -> tuple[list[CallContract], int]:
+    """Return the transactions that make these claims, and the gas that deploying `FeeClaims` for them took.
+
+    Raises ConfigError or ChainError.
+    """
+    contract, deployment_gas = load_contract(CONTRACT), 0
     address = compute_create2_address(contract.bytecode)
     if len(claims) >= MIN_CLAIMS_TO_DEPLOY:
-        await payer.deploy(CONTRACT, contract.bytecode)
+        _, deployment_gas = await payer.deploy(CONTRACT, contract.bytecode)
     elif len(claims) <= 1 or not await payer.chain.has_code(address):
-        return [await payer.send(claim, "Claiming") for claim in claims]
-    receipts = []
-    for first in range(0, len(claims), MAX_BATCH):
-        batch = [(claim.to, claim.data) for claim in claims[first : first + MAX_BATCH]]
-        call = CallContract(address, contract.encode_call("claimAll", batch))
-        receipts.append(await payer.send(call, f"Claiming {len(batch)} shares"))
-    return receipts
+        return list(claims), 0
+    pairs = [(claim.to, claim.data) for claim in claims]
+    batches = (pairs[first : first + MAX_BATCH] for first in range(0, len(pairs), MAX_BATCH))
+    return [
+        CallContract(address, contract.encode_call("claimAll", batch)) for batch in batches
+    ], deployment_gas

@@ -5,8 +5,8 @@ from typing import Any, cast
 import pytest
 import samples
 
-from hourglass.cli.fees.shares import PhaseShares, Share
 from hourglass.errors import ChainError
+from hourglass.operations.pay.shares import PhaseShares, Share
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import PhaseIndex
 

@@ -6,11 +6,11 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.chain.fees.streams import Bill, Progress, StreamId, StreamMeter
 from hourglass.chain.fees.tokens import ETHER, Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.arguments import fetch_execution_workflow
-from hourglass.cli.fees.shares import Share
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
-from hourglass.operations.claims import send_claims
+from hourglass.operations.arguments import fetch_execution_workflow
+from hourglass.operations.pay.batches import send_claims
+from hourglass.operations.pay.shares import Share
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error

@@ -3,13 +3,15 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.streams import StreamMeter
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.arguments import fetch_execution_workflow
-from hourglass.cli.fees.shares import PER_SHARE_ERRORS, PhaseShares, Share
-from hourglass.cli.fees.stream_bills import StreamBill
 from hourglass.errors import ChainError
-from hourglass.operations.claims import send_claims
+from hourglass.operations.arguments import fetch_execution_workflow
+from hourglass.operations.pay.batches import batch_claims
+from hourglass.operations.pay.shares import PER_SHARE_ERRORS, PhaseShares, Share
+from hourglass.operations.pay.stream_bills import StreamBill
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
@@ -90,10 +92,29 @@ def decline_unprofitable(claims: Iterable[Claim], gas_price_wei: int) -> list[Cl
     ]
 
 
-async def collect(payer: Payer, claims: Sequence[Claim]) -> list[Claim]:
-    """Send the claims together. Return them, with those declined that would have reverted the batch."""
+async def read_gas_price_wei(chain: EvmChain) -> int:
+    """Return what a unit of gas costs now. Raises ChainError."""
+    fees = await chain.fees()
+    return fees.base_fee_wei + fees.priority_fee_wei
+
+
+async def collect(payer: Payer, claims: Sequence[Claim], gas_price_wei: int) -> list[Claim]:
+    """Send the claims together. Return them, with those declined that would have reverted the batch.
+
+    Warns if the gas costs more than the claims pay. Shares in a token have no price in ether, so they get no warning.
+    """
     checked = [replace(claim, share=await _simulate(payer, claim.share)) for claim in claims]
-    await send_claims(payer, [claim.share.call for claim in checked if claim.share.call])
+    calls, gas = await batch_claims(payer, [claim.share.call for claim in checked if claim.share.call])
+    amounts = [claim.share.wei for claim in checked if claim.share.call]
+    if calls and None not in amounts:
+        gas += sum([await payer.chain.estimate_gas(call, payer.address) for call in calls])
+        if (cost := gas * gas_price_wei) > (pay := sum(filter(None, amounts))):
+            payer.progress.note(
+                f"! Claiming {ETHER.format_amount(pay)} costs about {ETHER.format_amount(cost)} in gas. Shares never "
+                "expire: claim less often, and without naming an execution, so that many share one transaction."
+            )
+    for call in calls:
+        await payer.send(call, "Claiming")
     return checked
 
 

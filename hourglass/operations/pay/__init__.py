@@ -1,0 +1,1 @@
+"""Operators' pay: finds their shares of fees, claims the shares and withdraws the credit."""

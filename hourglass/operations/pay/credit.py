@@ -1,0 +1,28 @@
+"""Finds the fee vaults that can hold an account's credit, and withdraws that credit."""
+
+from collections.abc import Iterable
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.tokens import read_currency
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.operations.payer import Payer
+from hourglass.workflow.identifiers import Address
+
+
+async def find_vaults(chain: EvmChain) -> list[FeeVault]:
+    """Return every fee vault that the state machine has used. Raises ChainError."""
+    vaults = await FeeVault.find_installed(chain, await chain.start_block(), (await chain.head()).number)
+    current = await FeeVault.find(chain)
+    return vaults if current is None or current in vaults else [*vaults, current]
+
+
+async def withdraw_credit(
+    payer: Payer, vault: FeeVault, tokens: Iterable[Address | None], receiver: Address | None = None
+) -> list[str]:
+    """Withdraw the payer's credit in these tokens, and return the formatted amounts. Raises ChainError."""
+    amounts = []
+    for token in tokens:
+        if amount := await vault.credit(token, payer.address):
+            await payer.send(vault.build_withdraw_call(token, receiver), "Paying out")
+            amounts.append((await read_currency(payer.chain, token)).format_amount(amount))
+    return amounts
