@@ -98,6 +98,7 @@ nav:
       - For operators:
           - operators.md
           - operators/join-an-avs.md
+          - operators/leave-an-avs.md
           - operators/run-an-agent.md
           - operators/releases.md
           - operators/release-policy.md

@@ -148,7 +148,7 @@ class Reader:
             for chain_id, safe in self.safes.items():
                 await safe.execute_file(self.folder / f"avs.{chain_id}.safe.json")
         else:
-            if "aggregator.key" in words:
+            if words[-2:] == ["--network", "aggregator.yaml"]:
                 self._running["aggregator"].send_signal(signal.SIGTERM)
                 assert await self._running["aggregator"].wait() == 0
             async with asyncio.timeout(PATIENCE_S):

@@ -3,18 +3,21 @@
 The invitation is untrusted. It names the AVS, and everything that puts stake at risk is read from EigenLayer.
 """
 
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from functools import partial
 from typing import Any
 
+from hourglass.avs.allocations import Allocation, read_allocations
 from hourglass.avs.config import CORE_NAMES, OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
 from hourglass.avs.exposure import Exposure
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
 from hourglass.avs.offences import describe_liability
+from hourglass.avs.operator_metadata import read_metadata_uri
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.certificate.key_registration import KeyRegistration
 from hourglass.chain.calls import CallContract
@@ -37,12 +40,14 @@ CONTRACTS = {
 
 
 @dataclass(frozen=True, slots=True)
-class JoinCall:
+class OperatorCall:
     """A transaction to one of EigenLayer's core contracts, or to the AVS's judge."""
 
     contract: str
     description: str
     call: CallContract
+    is_delayed: bool = False
+    """True if later calls must wait for EigenLayer's allocation delay after this one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +63,10 @@ class Choices:
     """The operator's decisions."""
 
     share: Fraction | None = None
-    """The share of its stake to allocate to each operator set. None allocates nothing."""
+    """The share of its stake to allocate to each operator set. None changes no allocation."""
     strategies: frozenset[Address] = frozenset()
     """The strategies to allocate. Empty selects all that the invitation lists."""
-    allocation_delay: int = 0
+    allocation_delay: int | None = None
     metadata_uri: str = ""
     admin: Address | None = None
     """The account to invite as the operator's admin in EigenLayer."""
@@ -122,10 +127,10 @@ class Core:
         """Return a view function's first result. Raises ChainError."""
         return (await self.view(of, function, *arguments))[0]
 
-    def call(self, name: str, description: str, function: str, *arguments: Any) -> JoinCall:
+    def call(self, name: str, description: str, function: str, *arguments: Any) -> OperatorCall:
         """Describe a call of a core contract."""
         data = load_contract(CONTRACTS[name]).encode_call(function, *arguments)
-        return JoinCall(name, description, CallContract(self.address(name), data))
+        return OperatorCall(name, description, CallContract(self.address(name), data))
 
     async def check_operator_set(self, entry: OperatorSetConfig) -> None:
         """Raise ConfigError unless EigenLayer has the operator set, with the invitation's curve."""
@@ -163,17 +168,53 @@ class Joining:
     may_commit: bool
     """True if the agent's settings have `committed_to_judge`, without which an honest operator could be slashed."""
 
-    async def next_steps(self) -> tuple[list[JoinCall], list[Wait]]:
+    async def check_choices(self) -> None:
+        """Raise ConfigError for a choice that would have no effect. May also raise ChainError."""
+        core, operator, choices = self.core, self.operator, self.choices
+        unknown = set(choices.strategies)
+        for number in self.key_data if unknown else ():
+            unknown -= (await self._allocations(number)).keys()
+        if unknown:
+            raise _refuse(f"--strategy {min(unknown)}: none of the chosen operator sets has that strategy.")
+        if not await core.read("isOperator", operator, of="delegation_manager"):
+            return
+        shared = "It applies to all of the operator's AVSs, so this command does not change it"
+        if choices.allocation_delay is not None:
+            is_set, delay = await core.view("allocation_manager", "getAllocationDelay", operator)
+            if is_set and delay != choices.allocation_delay:
+                raise _refuse(
+                    f"--allocation-delay {choices.allocation_delay}: the operator's delay is {delay:,} blocks. "
+                    f"{shared}: omit the option, or call `setAllocationDelay` of EigenLayer's AllocationManager."
+                )
+        if choices.metadata_uri:
+            uri = await read_metadata_uri(core.chain, core.address("delegation_manager"), operator)
+            if uri != choices.metadata_uri:
+                found = (
+                    "EigenLayer has no record of the operator's"
+                    if uri is None
+                    else f"the operator has {uri!r} as its"
+                )
+                raise _refuse(
+                    f"--metadata-uri {choices.metadata_uri}: {found} URI. {shared}: omit the option, or call "
+                    "`updateOperatorMetadataURI` of EigenLayer's DelegationManager."
+                )
+
+    async def next_steps(self) -> tuple[list[OperatorCall], list[Wait]]:
         """Return the calls that are possible now, in order, and the waits. Raises ChainError or ConfigError.
 
         Some calls change what comes next, so ask again after sending them.
         """
         steps = [step async for step in self._prepare_account()]
         if not steps:
+            promised = Counter[Address]()
             for entry in self.core.invitation.operator_sets:
                 if entry.id in self.key_data:
-                    steps += [step async for step in self._join_set(entry)]
-            if not all([await self._may_send(step.call) for step in steps if isinstance(step, JoinCall)]):
+                    steps += [step async for step in self._join_set(entry, promised)]
+            # EigenLayer can still reject a key, and no stake may be allocated by then.
+            steps.sort(
+                key=lambda step: not isinstance(step, OperatorCall) or step.contract != "key_registrar"
+            )
+            if not all([await self._may_send(step.call) for step in steps if isinstance(step, OperatorCall)]):
                 admins = await self.core.read("getAdmins", self.operator, of="permission_controller")
                 text = f"The remaining calls need an admin of the operator: {', '.join(map(str, admins))}."
                 steps = [
@@ -181,9 +222,9 @@ class Joining:
                 ]
         # The commitment comes first, so that it covers the operator's first table.
         steps = [*[step async for step in self._commit()], *steps]
-        return [s for s in steps if isinstance(s, JoinCall)], [s for s in steps if isinstance(s, Wait)]
+        return [s for s in steps if isinstance(s, OperatorCall)], [s for s in steps if isinstance(s, Wait)]
 
-    async def _commit(self) -> AsyncIterator[JoinCall | Wait]:
+    async def _commit(self) -> AsyncIterator[OperatorCall | Wait]:
         for address in list_judges(self.exposures):
             judge = Judge(self.core.chain, address)
             if await judge.committed_at(self.operator):
@@ -201,13 +242,13 @@ class Joining:
                     "accept, permanently, that two different results across rounds count as double-signing. Every "
                     "agent of this operator in this AVS must run with `committed_to_judge`"
                 )
-                yield JoinCall("judge", description, judge.build_commit_call())
+                yield OperatorCall("judge", description, judge.build_commit_call())
 
     async def _may_send(self, call: CallContract) -> bool:
         asked = self.operator, self.sender, call.to, call.data[:SELECTOR_BYTES]
         return bool(await self.core.read("canCall", *asked, of="permission_controller"))
 
-    async def _prepare_account(self) -> AsyncIterator[JoinCall | Wait]:
+    async def _prepare_account(self) -> AsyncIterator[OperatorCall | Wait]:
         """Register the operator, which delegates its own deposits to it, and hand it to its admin."""
         core, operator, choices, controller = self.core, self.operator, self.choices, "permission_controller"
         if not await core.read("isOperator", operator, of="delegation_manager"):
@@ -217,9 +258,9 @@ class Joining:
                 return
             description = (
                 f"register {operator} as an operator, which cannot be undone. Anyone may delegate to it, and its "
-                f"allocations take effect after {choices.allocation_delay:,} blocks"
+                f"allocations take effect after {choices.allocation_delay or 0:,} blocks"
             )
-            terms = ZERO_ADDRESS, choices.allocation_delay, choices.metadata_uri
+            terms = ZERO_ADDRESS, choices.allocation_delay or 0, choices.metadata_uri
             yield core.call("delegation_manager", description, "registerAsOperator", *terms)
         invited = await core.read("getPendingAdmins", operator, of=controller)
         if self.sender in invited:
@@ -234,56 +275,83 @@ class Joining:
                 "admin", f"{admin} has to accept. Run this command with `--safe {admin}` instead of --admin."
             )
 
-    async def _join_set(self, entry: OperatorSetConfig) -> AsyncIterator[JoinCall | Wait]:
+    async def _allocations(self, number: int) -> dict[Address, Allocation]:
+        core = self.core
+        key = OperatorSetId(core.avs, number)
+        return await read_allocations(core.chain, core.address("allocation_manager"), self.operator, key)
+
+    async def _join_set(
+        self, entry: OperatorSetConfig, promised: Counter[Address]
+    ) -> AsyncIterator[OperatorCall | Wait]:
         core, operator, name = self.core, self.operator, f"operator set {entry.id}"
         key = OperatorSetId(core.avs, entry.id)
         is_member = await core.read("isMemberOfOperatorSet", operator, key)
         if not is_member and await core.read("isOperatorSlashable", operator, key):
-            yield Wait("deallocation delay", f"The operator left {name}, and is still slashable there.")
+            text = f"The operator left {name} or was removed from it, and is still slashable there."
+            yield Wait("deallocation delay", text)
             return
+        async for step in self._register_key(entry, is_member):
+            yield step
+        if not is_member and not await self._is_admitted():
+            yield Wait("admission", f"Ask the AVS to admit {operator} to {name}.")
+            return
+        listed, held = await core.read("getStrategiesInOperatorSet", key), await self._allocations(entry.id)
+        steps = [step async for step in self._allocate(entry, listed, held, promised)]
+        for allocating in steps:
+            yield allocating
+        if is_member:
+            return
+        # Joining makes an earlier allocation slashable again, so it needs the same choice as a new one.
+        # That includes a strategy that the set has dropped, because the AVS can add it back.
+        for strategy, allocation in held.items():
+            is_chosen = strategy in listed and self._chosen_share(entry, strategy) is not None
+            if allocation.target and not is_chosen:
+                remedy = "Pass --allocate with the share that you choose."
+                if strategy not in listed:
+                    remedy = (
+                        "The set dropped that strategy, but can add it back: deallocate it first, with "
+                        "`hourglass avs leave`."
+                    )
+                earlier = (
+                    f"an earlier allocation of {allocation.format(allocation.target)} of strategy {strategy}"
+                )
+                yield Wait("allocation", f"Joining {name} makes {earlier} slashable. {remedy}")
+                return
+        # A new member makes EigenLayer publish a table, which counts only the allocations that are in effect.
+        if not steps:
+            shares = ", ".join(
+                f"{each.format(each.current)} of strategy {strategy}"
+                for strategy, each in held.items()
+                if each.current
+            )
+            description = (
+                f"join {name} of the AVS {core.avs}, which makes the allocation of {shares} slashable"
+            )
+            joining = core.avs, [entry.id], b""
+            yield core.call("allocation_manager", description, "registerForOperatorSets", operator, joining)
+
+    async def _register_key(self, entry: OperatorSetConfig, is_member: bool) -> AsyncIterator[OperatorCall]:
+        core, operator, name = self.core, self.operator, f"operator set {entry.id}"
+        key = OperatorSetId(core.avs, entry.id)
         registered = await core.read("getKeyHash", key, operator, of="key_registrar")
-        if not any(registered):
-            call = CallContract(core.address("key_registrar"), (await self.prove(key)).calldata)
-            yield JoinCall("key_registrar", f"register the {entry.curve} signing key for {name}", call)
-        elif registered != keccak(self.key_data[entry.id][:G1_BYTES]):
+        own = keccak(self.key_data[entry.id][:G1_BYTES])
+        if registered == own:
+            return
+        if any(registered) and is_member:
             raise _refuse(
                 f"{operator} has registered another key for {name} than the one in the agent's settings. Put the "
                 "registered key there, or replace it with `hourglass keys change`."
             )
-        if not is_member and not await self._is_admitted():
-            yield Wait("admission", f"Ask the AVS to admit {operator} to {name}.")
-            return
-        strategies = await core.read("getStrategiesInOperatorSet", key)
-        held = {
-            strategy: await core.read("getAllocation", operator, key, strategy) for strategy in strategies
-        }
-        async for step in self._allocate(entry, held):
-            yield step
-        if is_member:
-            return
-        description = f"join {name} of the AVS {core.avs}"
-        # Joining makes an earlier allocation slashable again, so it needs the same choice as a new one.
-        # That includes a strategy that the set has dropped, because the AVS can add it back.
-        for strategy in await core.read("getAllocatedStrategies", operator, key):
-            current, pending, _ = await core.read("getAllocation", operator, key, strategy)
-            if magnitude := max(current, current + pending):
-                maximum = await core.read("getMaxMagnitude", operator, strategy)
-                share = Fraction(magnitude, max(maximum, 1))
-                earlier = f"an earlier allocation of {float(share):.2%} of strategy {strategy}"
-                if share > self._chosen_share(entry, strategy):
-                    remedy = "--allocate must cover it."
-                    if strategy not in held:
-                        remedy = "The set dropped that strategy, but can add it back: deallocate it first."
-                    yield Wait("allocation", f"Joining {name} makes {earlier} slashable. {remedy}")
-                    return
-                description += f", which makes {earlier} slashable"
-        yield core.call(
-            "allocation_manager",
-            description,
-            "registerForOperatorSets",
-            operator,
-            (core.avs, [entry.id], b""),
-        )
+        if await core.read("isKeyGloballyRegistered", own, of="key_registrar"):
+            raise _refuse(
+                f"The signing key for {name} was registered before, and EigenLayer accepts each key only once. Pass "
+                "a new --folder, which gets keys of its own."
+            )
+        if any(registered):
+            description = f"retire, for good, the signing key that the operator had registered for {name}"
+            yield core.call("key_registrar", description, "deregisterKey", operator, key)
+        call = CallContract(core.address("key_registrar"), (await self.prove(key)).calldata)
+        yield OperatorCall("key_registrar", f"register the {entry.curve} signing key for {name}", call)
 
     async def _is_admitted(self) -> bool:
         """Return False if the registrar would refuse the operator. Another kind of registrar decides on-chain."""
@@ -291,60 +359,100 @@ class Joining:
         read = partial(chain.view_or_none, load_contract("WorkflowAVSRegistrar"), registrar)
         return await read("isOpen") is not False or await read("isAdmitted", self.operator) is not False
 
-    def _chosen_share(self, entry: OperatorSetConfig, strategy: Address) -> Fraction:
-        """Return the chosen share. It is zero for a strategy that the AVS added after writing the invitation."""
+    def _chosen_share(self, entry: OperatorSetConfig, strategy: Address) -> Fraction | None:
+        """Return the chosen share. There is none for a strategy that the AVS added after writing the invitation."""
         chosen = self.choices.strategies or frozenset(map(Address.parse, entry.strategies))
-        return (self.choices.share if strategy in chosen else None) or Fraction(0)
+        return self.choices.share if strategy in chosen else None
 
     async def _allocate(
-        self, entry: OperatorSetConfig, held: Mapping[Address, Any]
-    ) -> AsyncIterator[JoinCall | Wait]:
+        self,
+        entry: OperatorSetConfig,
+        listed: Sequence[Address],
+        held: Mapping[Address, Allocation],
+        promised: Counter[Address],
+    ) -> AsyncIterator[OperatorCall | Wait]:
+        """Yield nothing if stake is allocated as chosen, and in effect. `promised` sums the increases of all sets."""
         core, operator, name = self.core, self.operator, f"operator set {entry.id}"
-        key = OperatorSetId(core.avs, entry.id)
-        shares = await core.read("getOperatorShares", operator, list(held), of="delegation_manager")
-        staked = {strategy: amount for strategy, amount in zip(held, shares, strict=True) if amount}
-        if not staked:
-            listing = ", ".join(map(str, held))
-            yield Wait(
-                "stake", f"Nobody has delegated a strategy of {name} to the operator. Strategies: {listing}."
-            )
-            return
-        if not (await core.view("allocation_manager", "getAllocationDelay", operator))[0]:
+        shares = await core.read("getOperatorShares", operator, listed, of="delegation_manager")
+        staked = {strategy: amount for strategy, amount in zip(listed, shares, strict=True) if amount}
+        is_delay_set, delay = await core.view("allocation_manager", "getAllocationDelay", operator)
+        if not is_delay_set:
             yield Wait(
                 "allocation delay", "EigenLayer has not activated the operator's allocation delay yet."
             )
             return
         is_allocated = False
-        for strategy, amount in staked.items():
-            current, pending, effect_block = held[strategy]
-            maximum = await core.read("getMaxMagnitude", operator, strategy)
-            wanted = int(maximum * self._chosen_share(entry, strategy))
-            is_allocated = is_allocated or bool(current or pending or wanted)
-            if pending:
-                blocks = effect_block - (await core.chain.head()).number
-                text = f"The allocation of strategy {strategy} to {name} changes in {blocks:,} blocks."
-                yield Wait("allocation delay", text)
-            elif wanted > current:
-                if wanted > (
-                    most := current + await core.read("getAllocatableMagnitude", operator, strategy)
-                ):
+        for strategy in listed:
+            allocation, share = held[strategy], self._chosen_share(entry, strategy)
+            wanted = allocation.target
+            if share is not None and (strategy in staked or allocation.target):
+                wanted = int(allocation.maximum * share)
+            is_allocated = is_allocated or bool(wanted and strategy in staked)
+            if allocation.is_pending:
+                blocks = allocation.effect_block - (await core.chain.head()).number
+                target = allocation.format(allocation.target)
+                text = f"The allocation of strategy {strategy} to {name} changes to {target} in {blocks:,} blocks."
+                if wanted != allocation.target:
                     raise _refuse(
-                        f"At most {most * 10_000 // maximum / 100:g}% of strategy {strategy} is free for {name}: "
-                        "lower --allocate."
+                        f"{text} EigenLayer accepts no other change until then: omit --allocate, or wait."
                     )
-                description = (
-                    f"allocate {wanted / maximum:.2%} of strategy {strategy} to {name}: "
-                    f"{format_shares(amount * wanted // maximum)} now, and that part of later delegations. "
-                    f"{self.describe_slashing(entry.id).removesuffix('.')}"
+                yield Wait("allocation delay", text)
+            elif wanted != allocation.current:
+                if wanted > allocation.current:
+                    await self._reserve(name, strategy, allocation, wanted, promised)
+                step = self._change_allocation(
+                    entry.id, strategy, allocation, wanted, staked.get(strategy, 0)
                 )
-                change = [(key, [strategy], [wanted])]
-                yield core.call("allocation_manager", description, "modifyAllocations", operator, change)
-        if not is_allocated:
+                yield replace(step, is_delayed=bool(delay))
+        if not staked:
+            listing = ", ".join(map(str, listed))
+            yield Wait(
+                "stake", f"Nobody has delegated a strategy of {name} to the operator. Strategies: {listing}."
+            )
+        elif not is_allocated:
             listing = ", ".join(
                 f"{format_shares(amount)} of {strategy}" for strategy, amount in staked.items()
             )
             advice = "To let the AVS slash a part of it, pass --allocate, such as `--allocate 10%`."
             yield Wait("allocation", f"Nothing is allocated to {name}. The operator has {listing}. {advice}")
+
+    async def _reserve(
+        self, name: str, strategy: Address, allocation: Allocation, wanted: int, promised: Counter[Address]
+    ) -> None:
+        free = await self.core.read("getAllocatableMagnitude", self.operator, strategy)
+        if wanted > (most := allocation.current + free - promised[strategy]):
+            raise _refuse(
+                f"At most {most * 10_000 // allocation.maximum / 100:g}% of strategy {strategy} is free for {name}, "
+                "because other operator sets have or get the rest: lower --allocate."
+            )
+        promised[strategy] += wanted - allocation.current
+
+    def _change_allocation(
+        self, number: int, strategy: Address, allocation: Allocation, wanted: int, stake: int
+    ) -> OperatorCall:
+        subject, share = f"strategy {strategy} to operator set {number}", allocation.format(wanted)
+        if wanted > allocation.current:
+            description = (
+                f"allocate {share} of {subject}: {format_shares(stake * wanted // allocation.maximum)} now, and that "
+                f"part of later delegations. {self.describe_slashing(number).removesuffix('.')}"
+            )
+        else:
+            description = (
+                f"lower the allocation of {subject} from {allocation.format(allocation.current)} to {share}. A "
+                "member's stake stays slashable for EigenLayer's deallocation delay"
+            )
+        change = [(OperatorSetId(self.core.avs, number), [strategy], [wanted])]
+        return self.core.call("allocation_manager", description, "modifyAllocations", self.operator, change)
+
+    async def describe_allocations(self) -> str:
+        """Return the allocations that are in effect in the chosen sets. Raises ChainError."""
+        shares = [
+            f"{each.format(each.current)} of strategy {strategy} to operator set {number}"
+            for number in self.key_data
+            for strategy, each in (await self._allocations(number)).items()
+            if each.current
+        ]
+        return ", ".join(shares) or "nothing"
 
     def describe_slashing(self, number: int) -> str:
         """Return who can slash the stake that is allocated to a set, for what, and how much."""

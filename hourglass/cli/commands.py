@@ -89,7 +89,9 @@ SECTIONS = {
         ),
     },
     "Owners and guardians": {
-        "avs": CommandEntry("hourglass.cli.avs.app:app", "Launch an AVS from one file, and change it later."),
+        "avs": CommandEntry(
+            "hourglass.cli.avs.app:app", "Launch and change an AVS from one file, or join and leave one."
+        ),
         "admin": CommandEntry(
             "hourglass.cli.admin.app:app",
             "Pause the state machine, and manage roles, trusted starters and timelock operations.",

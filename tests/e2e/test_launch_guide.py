@@ -32,8 +32,8 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
         deposit = reader.output_of("hourglass gas show", f"--chain {chain}")
         assert Decimal("0.49") < ether(deposit, "balance") < Decimal("0.5")
     for account in (
-        *(f"--key {operator}.key" for operator in OPERATORS),
-        "--key aggregator.key",
+        *(f"--network {operator}/agent.yaml" for operator in OPERATORS),
+        "--network aggregator.yaml",
         reader.values[""]["SIGN"],
     ):
         assert ether(reader.output_of(f"hourglass fees withdraw {account}")) > 0

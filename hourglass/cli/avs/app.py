@@ -11,6 +11,7 @@ from hourglass.cli.avs.check import check
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.avs.init import init
 from hourglass.cli.avs.join import join
+from hourglass.cli.avs.leave import leave
 from hourglass.cli.avs.rehearse import rehearse
 from hourglass.cli.common.arguments import KeyPassword
 from hourglass.cli.common.confirmation import YesOption, require_consent
@@ -131,5 +132,6 @@ def _show_result(
 
 
 app.command()(join)
+app.command()(leave)
 app.command()(check)
 app.command()(rehearse)

@@ -23,18 +23,18 @@ MAX_INVITATION_BYTES = 2**20
 PERCENTAGE = re.compile(r"(\d{1,3}(?:\.\d{1,16})?) ?%")
 
 
-class JoinContext(SafeContext):
-    """A context that offers --safe without --network, because the invitation replaces the network file."""
+class OperatorContext(SafeContext):
+    """A context that offers --safe without --network, because the operator's own files replace the network file."""
 
     options: ClassVar[Mapping[str, Any]] = {"safe": SafeOption, "safe_dir": SafeFolderOption}
 
 
 async def join(
-    context: JoinContext,
+    context: OperatorContext,
     file: Annotated[Path, typer.Argument(metavar="INVITATION", help="The invitation that the AVS sent you.")],
-    folder: Annotated[Path, typer.Option(help="The folder for the keys and the agent's settings.")] = Path(
-        "operator"
-    ),
+    folder: Annotated[
+        Path, typer.Option(help="The folder for the keys and the agent's settings. Each AVS needs its own.")
+    ] = Path("operator"),
     rpc_url: Annotated[
         str | None,
         typer.Option(help="Your endpoint of the state machine's chain. Required on the first run."),
@@ -45,7 +45,8 @@ async def join(
     key: Annotated[
         Path | None,
         typer.Option(
-            help="The operator's key: a keystore, or a file with 64 hexadecimal digits. Default: a new key."
+            help="The operator's key: a keystore, or a file with 64 hexadecimal digits. The agent does not get "
+            "it. Default: the Safe of --safe is the operator, or else a new key."
         ),
     ] = None,
     password_file: KeyPassword = None,
@@ -57,7 +58,7 @@ async def join(
         str | None,
         typer.Option(
             metavar="PERCENT",
-            help="Raise the stake that each set can slash to this share, such as 10%. Default: allocate nothing.",
+            help="Raise or lower the stake that each set can slash to this share, such as 10%. Default: no change.",
         ),
     ] = None,
     strategies: Annotated[
@@ -67,9 +68,11 @@ async def join(
         ),
     ] = None,
     allocation_delay: Annotated[
-        int,
-        typer.Option(min=0, max=2**24, help="For a new operator: blocks until an allocation takes effect."),
-    ] = 0,
+        int | None,
+        typer.Option(
+            min=0, max=2**24, help="For a new operator: blocks until an allocation takes effect. Default: 0."
+        ),
+    ] = None,
     metadata_uri: Annotated[str, typer.Option(help="For a new operator: the URL of its description.")] = "",
     admin: Annotated[
         str | None,
@@ -101,10 +104,10 @@ async def join(
     invitation = load_invitation(file)
     check_invitation(invitation)
     home = OperatorFolder(folder.absolute(), invitation)
-    if is_for_safe() and (admin or not (key or home.settings_file.exists())):
+    if is_for_safe() and admin:
         raise invalid_config_error(
-            "An agent signs with the operator's own key, so a Safe can only be an operator's admin. Run this command "
-            "with `--admin SAFE` first, and then with `--safe SAFE` in its place."
+            "--admin and --safe exclude each other. Invite a Safe with `--admin SAFE` first, and then run this command "
+            "with `--safe SAFE` in its place."
         )
     sets = _choose_sets(invitation, operator_sets or home.joined_sets())
     run = JoinRun(home, sets, choices, context.account if is_for_safe() else None, yes, context.progress)

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from agent.config import AgentConfig
-from agent.signer.keys import open_keys
+from agent.signer.keys import open_keys, operator_address
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.exposure import Exposure, read_exposures
-from hourglass.avs.joining import Choices, Core, JoinCall, Joining, Wait, list_judges
+from hourglass.avs.joining import Choices, Core, Joining, Wait, list_judges
 from hourglass.avs.networks import BUILT_IN, stake_settings
 from hourglass.avs.slasher import SlashingScope
 from hourglass.bls.signatures import default_backend
@@ -23,21 +23,22 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.account import load_account
+from hourglass.cli.avs.operator_calls import send_with_consent
 from hourglass.cli.avs.operator_folder import Given, OperatorFolder
-from hourglass.cli.common.confirmation import require_consent
+from hourglass.cli.common.node_network import find_account_key
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import ChainError, HourglassError
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.payer import Payer
 from hourglass.operations.progress import Progress
+from hourglass.operations.safe.simulation import is_safe
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 
-ROUNDS = 2
-"""The account is prepared first and the sets are joined second, because registration changes the operator's stake."""
+ROUNDS = 3
+"""The account, the keys and allocations, and the membership. Each round's calls depend on the previous round."""
 BUS_TIMEOUT_S = 3.0
 
 
@@ -55,9 +56,11 @@ class JoinRun:
 
     async def run(self, given: Given) -> dict[str, Any]:
         """Return the command's result. Raises ChainError, ConfigError or SignerError."""
-        values, config = self.home.draft(given, self.sets)
-        if given.key and config.operator_key:
-            load_account(config.operator_key)  # an unusable key must not be saved in the settings
+        account = load_account(given.key_config) if given.key_config else None
+        owner = account or self.safe
+        values, config = self.home.draft(given, self.sets, owner.address if owner else None)
+        if account:
+            self._require_operator(account, await operator_address(config))
         async with AsyncExitStack() as stack:
             source = await stack.enter_async_context(EvmChain.connect(config.chain, monotonic=True))
             stake = stake_settings(config.chain, self.home.invitation.stake_chain.chain_id)
@@ -71,13 +74,18 @@ class JoinRun:
             if list_judges(exposures) and not self.home.settings_file.exists():
                 values["committed_to_judge"] = True
                 config = config.model_copy(update={"committed_to_judge": True})
-            self.home.save(values, config)
+            if self.safe and not await is_safe(rpc, self.safe.address):
+                raise invalid_config_error(
+                    f"{self.safe.address} is not a Safe on chain {stake.chain_id}. Check the address, or deploy the "
+                    "Safe there."
+                )
+            self.home.save(values, config, given)
             joining = await self._open_joining(core, config, exposures, stack)
-            assert config.operator_key is not None, "the keys were opened"
-            account = self.safe or load_account(config.operator_key)
+            await await_with_progress("Checking the options", joining.check_choices())
             waits = await self._send_missing(
-                joining, create_payer(account, core.chain, NetworkConfig(chain=stake), self.progress)
+                joining, config, self.safe or account, NetworkConfig(chain=stake)
             )
+            allocated = await joining.describe_allocations()
             waits += await await_with_progress(
                 "Checking the tables and the bus", self._waits(joining, source, config)
             )
@@ -87,6 +95,7 @@ class JoinRun:
             "avs": str(core.avs),
             "settings": str(self.home.settings_file),
             "bus public key": seed_file and public_key(seed_file),
+            "allocated": allocated,
             "slashing": " ".join(
                 f"Stake in operator set {entry.id}: {joining.describe_slashing(entry.id)}"
                 for entry in self.sets
@@ -95,6 +104,13 @@ class JoinRun:
             "ready": not waits,
             "waiting": [{"for": wait.subject, "detail": wait.text} for wait in waits],
         }
+
+    def _require_operator(self, account: SigningAccount, operator: Address) -> None:
+        if account.address != operator:
+            raise invalid_config_error(
+                f"{self.home.settings_file} has another operator, {operator}, than the key of {account.address}: pass "
+                "the operator's key as --key, or pass another --folder."
+            )
 
     async def _verify(self, source: EvmChain, core: Core) -> None:
         await core.chain.check_chain_id()
@@ -150,20 +166,28 @@ class JoinRun:
             core, operator, sender, self.choices, key_data, prove, exposures, config.committed_to_judge
         )
 
-    async def _send_missing(self, joining: Joining, payer: Payer) -> list[Wait]:
+    async def _send_missing(
+        self, joining: Joining, config: AgentConfig, account: SigningAccount | None, network: NetworkConfig
+    ) -> list[Wait]:
+        chain = joining.core.chain
         calls, waits = await await_with_progress("Reading EigenLayer", joining.next_steps())
-        if calls and not self.safe and not await payer.chain.balance(payer.address):
-            return [Wait("funds", f"Send ether for gas to {payer.address} on chain {payer.chain.chain_id}.")]
+        if not calls:
+            return waits
+        if account is None:
+            if (key := find_account_key(config, self.home.settings_file)) is None:
+                text = f"To {calls[0].description.partition('. ')[0]}, run this command with --key or --safe."
+                return [*waits, Wait("account", text)]
+            self._require_operator(account := load_account(key), joining.operator)
+        if not self.safe and not await chain.balance(account.address):
+            return [Wait("funds", f"Send ether for gas to {account.address} on chain {chain.chain_id}.")]
+        payer = create_payer(account, chain, network, self.progress)
         for _ in range(ROUNDS):
-            if not calls:
-                break
-            _announce(calls, payer)
-            require_consent("Send these transactions?", self.yes)
-            for step in calls:
-                await payer.send(step.call)
-                payer.progress.mark_rerun_safe()
-                self.sent.append(step.description)
+            self.sent += await send_with_consent(calls, payer, self.yes)
+            # The simulation mines a block for each call, but no delay passes within the Safe's one transaction.
+            must_wait = self.safe and any(step.is_delayed for step in calls)
             calls, waits = await await_with_progress("Reading EigenLayer", joining.next_steps())
+            if must_wait or not calls:
+                break
         return waits + [Wait("transaction", f"Still to do: {step.description}.") for step in calls]
 
     async def _waits(self, joining: Joining, source: EvmChain, config: AgentConfig) -> list[Wait]:
@@ -189,17 +213,6 @@ class JoinRun:
 
 def _note(text: str) -> None:
     print_note(sanitize_for_terminal(text))
-
-
-def _announce(calls: Sequence[JoinCall], payer: Payer) -> None:
-    chain_id = payer.chain.chain_id
-    _note(f"Transactions from {payer.address} on chain {chain_id}. They transfer no ether and no tokens.")
-    for number, step in enumerate(calls, 1):
-        _note(f"  {number}. {step.contract.title().replace('_', '')} {step.call.to}: {step.description}.")
-    if chain_id not in BUILT_IN:
-        _note(
-            f"! EigenLayer's addresses on chain {chain_id} are not built in. Verify these with another source."
-        )
 
 
 async def _await_tables(

@@ -14,6 +14,9 @@ from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN
 from hourglass.bus.node_keys import new_seed
+from hourglass.chain.calls import Account, SigningAccount
+from hourglass.chain.transactions.account import load_account
+from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.avs.outputs import write_text
 from hourglass.cli.common.key_files import (
     DEFAULT_FORMAT,
@@ -22,13 +25,18 @@ from hourglass.cli.common.key_files import (
     new_key,
     write_private_file,
 )
+from hourglass.cli.common.node_network import ACCOUNT_FILE
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.loading import check_settings, load_settings, read_raw_settings
 from hourglass.settings.raw_settings import RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS
 
 HEADER = "# Written by `hourglass avs join`, which keeps your changes to the settings.\n"
+ACCOUNT_HEADER = (
+    "# Where commands find the key of the operator's account. The agent does not need that key.\n"
+)
 AGENT_CONTRACTS = {"state_machine", "deliveries", "schedules", "reports", "releases"}
 
 
@@ -41,6 +49,12 @@ class Given:
     key: Path | None
     password_file: Path | None
 
+    @property
+    def key_config(self) -> KeyConfig | None:
+        """The key, with absolute paths."""
+        password_file = self.password_file and self.password_file.absolute()
+        return KeyConfig(file=self.key.absolute(), password_file=password_file) if self.key else None
+
 
 @dataclass(slots=True)
 class OperatorFolder:
@@ -48,6 +62,8 @@ class OperatorFolder:
 
     path: Path
     invitation: Invitation
+    _generated: SigningAccount | None = None
+    """The account that `draft` created for a new operator."""
 
     @property
     def settings_file(self) -> Path:
@@ -61,11 +77,18 @@ class OperatorFolder:
         entries = load_settings(self.settings_file, AgentConfig).operator_sets
         return [entry.number for entry in entries if entry.avs == self.invitation.avs]
 
-    def draft(self, given: Given, sets: Sequence[OperatorSetConfig]) -> tuple[dict[str, Any], AgentConfig]:
-        """Return the settings with these operator sets, raw and validated. Writes nothing. Raises ConfigError."""
+    def draft(
+        self, given: Given, sets: Sequence[OperatorSetConfig], operator: Address | None
+    ) -> tuple[dict[str, Any], AgentConfig]:
+        """Return the settings with these operator sets, raw and validated. Writes nothing. Raises ConfigError.
+
+        New settings name `operator`, or else a new account.
+        """
         exists, joined = self.settings_file.exists(), self.joined_sets()
         values: Any = (
-            deepcopy(read_raw_settings(self.settings_file).values) if exists else self._new_settings(given)
+            deepcopy(read_raw_settings(self.settings_file).values)
+            if exists
+            else self._new_settings(given, operator)
         )
         if given.rpc_url:
             values["chain"]["rpc_url"] = given.rpc_url
@@ -74,18 +97,18 @@ class OperatorFolder:
         values["operator_sets"] += [self._set_entry(entry) for entry in sets if entry.id not in joined]
         config = check_settings(RawSettings(values, None), AgentConfig)
         invited = self.invitation.chain
-        if (config.chain.chain_id, config.chain.state_machine) != (
+        is_same_machine = (config.chain.chain_id, config.chain.state_machine) == (
             invited.chain_id,
             invited.contracts.state_machine,
-        ):
-            raise invalid_config_error(f"{self.settings_file} belongs to another AVS: pass another --folder.")
-        if given.key and given.key.absolute() != (config.operator_key and config.operator_key.file):
+        )
+        if not is_same_machine or (exists and not joined):
             raise invalid_config_error(
-                f"{self.settings_file} has another operator key than {given.key}: omit --key, or pass another --folder."
+                f"{self.settings_file} belongs to another AVS. Each AVS has its own agent, signing keys and journal: "
+                "pass another --folder."
             )
         return values, config
 
-    def save(self, values: dict[str, Any], config: AgentConfig) -> None:
+    def save(self, values: dict[str, Any], config: AgentConfig, given: Given) -> None:
         """Create the missing keys, and then the settings that name them. Never replaces a key. Raises ConfigError."""
         exists = self.settings_file.exists()
         if exists and values == read_raw_settings(self.settings_file).values:
@@ -101,8 +124,7 @@ class OperatorFolder:
                 kind = KeyType.ecdsa if entry.ecdsa_key else KeyType.bn254
                 self._create_key(self._signing_key(entry.number, kind.value), kind)
         if not exists:
-            if config.operator_key and config.operator_key.file == self.path / "operator.json":
-                self._create_key(self.path / "operator.json", KeyType.ecdsa)
+            self._save_account(given)
             if not (self.path / "bus.nk").exists():
                 write_private_file(self.path / "bus.nk", f"{new_seed()}\n".encode())
             if self.invitation.bus and self.invitation.bus.ca_certificate:
@@ -114,15 +136,36 @@ class OperatorFolder:
     def _password_file(self) -> Path:
         return self.path / "keystore.password"
 
+    @property
+    def _generated_key(self) -> KeyConfig:
+        return KeyConfig(file=self.path / "operator.json", password_file=self._password_file)
+
+    def _generate_account(self) -> Address:
+        if (self.path / "operator.json").exists():  # from an interrupted run
+            self._generated = load_account(self._generated_key)
+        else:
+            key = new_key(KeyType.ecdsa)
+            assert isinstance(key, Account)
+            self._generated = key
+        return self._generated.address
+
+    def _save_account(self, given: Given) -> None:
+        if isinstance(self._generated, Account):
+            self._create_key(self.path / "operator.json", KeyType.ecdsa, self._generated)
+        key = self._generated_key if self._generated else given.key_config
+        if key is not None:
+            text = yaml.safe_dump(key.model_dump(mode="json", exclude_none=True))
+            write_text(self.path / ACCOUNT_FILE, ACCOUNT_HEADER + text, is_secret=True)
+
     def _signing_key(self, number: int, curve: str) -> Path:
         return self.path / f"set-{number}.{curve}.json"
 
-    def _create_key(self, path: Path, kind: KeyType) -> None:
+    def _create_key(self, path: Path, kind: KeyType, key: Account | None = None) -> None:
         if not self._password_file.exists():
             write_private_file(self._password_file, secrets.token_urlsafe().encode())
         if not path.exists():
             password = read_plaintext_secret(self._password_file)
-            write_private_file(path, encrypt_keystore(new_key(kind), DEFAULT_FORMAT[kind], password))
+            write_private_file(path, encrypt_keystore(key or new_key(kind), DEFAULT_FORMAT[kind], password))
 
     def _set_entry(self, entry: OperatorSetConfig) -> dict[str, Any]:
         setting, field = ("bls_key", "keystore") if entry.curve == "bn254" else ("ecdsa_key", "file")
@@ -132,7 +175,7 @@ class OperatorFolder:
         }
         return {"avs": self.invitation.avs, "number": entry.id, setting: key}
 
-    def _new_settings(self, given: Given) -> dict[str, Any]:
+    def _new_settings(self, given: Given, operator: Address | None) -> dict[str, Any]:
         invitation, source, stake = self.invitation, self.invitation.chain, self.invitation.stake_chain
         if given.rpc_url is None:
             raise invalid_config_error(f"Pass --rpc-url with your endpoint of chain {source.chain_id}.")
@@ -140,12 +183,6 @@ class OperatorFolder:
             raise invalid_config_error(
                 f"Pass --stake-rpc-url with your archive endpoint of chain {stake.chain_id}."
             )
-        key_file, password_file = (
-            (given.key, given.password_file)
-            if given.key
-            else (self.path / "operator.json", self._password_file)
-        )
-        files = {"file": key_file, "password_file": password_file}
         return {
             "chain": {
                 "chain_id": source.chain_id,
@@ -157,7 +194,7 @@ class OperatorFolder:
                 "eigenlayer": stake.eigenlayer.model_dump(include={"key_registrar", "cross_chain_registry"}),
             },
             "bus": self._bus_settings(),
-            "operator_key": {name: str(path.absolute()) for name, path in files.items() if path},
+            "operator": str(operator or self._generate_account()),
             "operator_sets": [],
             "journal": str(self.path / "state" / "journal.sqlite"),
             # Without `delay_s`, no code runs until the operator approves it.

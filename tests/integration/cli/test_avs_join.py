@@ -9,6 +9,16 @@ from typing import Any
 import pytest
 import yaml
 from avs_launch import Launch, start_launch
+from avs_operators import (
+    allocation,
+    first_run,
+    is_member,
+    join,
+    launch_another,
+    make_keystores_cheap,
+    waits,
+    words,
+)
 from real_safe import RealSafe
 from secured_bus import agent, aggregator, secured_bus
 from typer.testing import CliRunner
@@ -16,41 +26,27 @@ from typer.testing import CliRunner
 from agent.config import AgentConfig
 from hourglass.avs.deployment import MANAGER
 from hourglass.avs.networks import BASE, BUILT_IN
+from hourglass.avs.operator_metadata import METADATA_TOPIC
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import load_settings
-from hourglass.testing.rehearsal import STRATEGY
+from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address
 
 OTHER = "0x" + "11" * 20
+EMITTER = "0x60403603806040 5f37 602035 5f35 825f a2".replace(" ", "")
+"""Code that emits its calldata as a log with two topics."""
 
 
 @pytest.fixture
-async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
+async def launch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Launch]:
+    make_keystores_cheap(monkeypatch)
     async with start_launch(tmp_path) as started:
         (first,) = started.settings()["operator_sets"]
         sets, operators = [first, first | {"id": 2, "curve": "ecdsa"}], [started.address("operator-1")]
         started.edit(bus=None, chains=[], operator_sets=sets, operators=operators)
         await started.apply("owner")
         yield started
-
-
-def words(launch: Launch, *more: str) -> list[str]:
-    folder = launch.file.parent
-    return ["avs", "join", str(folder / "invitation.yaml"), "--folder", str(folder / "operator"), *more]
-
-
-def first_run(launch: Launch, name: str = "operator-1") -> tuple[str, ...]:
-    key = str(launch.file.with_name(f"{name}.key"))
-    return "--rpc-url", launch.source.rpc_url, "--key", key, "--operator-set", "1"
-
-
-async def join(launch: Launch, *more: str) -> Any:
-    return await launch.command(*words(launch, "-y", *more))
-
-
-def waits(answer: Any) -> set[str]:
-    return {wait["for"] for wait in answer["waiting"]}
 
 
 def edit_invitation(launch: Launch, **changes: Any) -> dict[str, Any]:
@@ -60,13 +56,6 @@ def edit_invitation(launch: Launch, **changes: Any) -> dict[str, Any]:
     return before
 
 
-async def allocation(launch: Launch, answer: Any, number: int = 1) -> int:
-    asked = "getAllocation", answer["operator"], (answer["avs"], number), STRATEGY
-    current, pending, _ = await launch.view(MANAGER, launch.rehearsal.addresses.allocation_manager, *asked)
-    return int(current + pending)
-
-
-@pytest.mark.slow  # each run decrypts keystores
 async def test_an_operator_is_told_each_wait_until_the_agent_is_ready(launch: Launch, tmp_path: Path) -> None:
     async with secured_bus(tmp_path / "bus", aggregator()) as bus:
         served = bus.config(aggregator())
@@ -74,7 +63,7 @@ async def test_an_operator_is_told_each_wait_until_the_agent_is_ready(launch: La
         assert served.tls.ca_file
         edit_invitation(launch, bus={"url": served.url, "ca_certificate": served.tls.ca_file.read_text()})
         answer = await join(launch, *first_run(launch), "--operator-set", "2", "--allocation-delay", "5")
-        assert waits(answer) == {"allocation", "table", "bus credentials"}
+        assert waits(answer) == {"allocation", "bus credentials"}
         assert [await allocation(launch, answer, number) for number in (1, 2)] == [0, 0]
 
         nonces = await launch.nonces("operator-1")
@@ -91,7 +80,9 @@ async def test_an_operator_is_told_each_wait_until_the_agent_is_ready(launch: La
         answer = await join(launch, "--allocate", "25%")
         assert "allocation delay" in waits(answer)
         assert [await allocation(launch, answer, number) for number in (1, 2)] == [25 * 10**16] * 2
+        assert not await is_member(launch, answer), "the table that a new member causes would lack the stake"
         await launch.source.request("anvil_mine", 5)
+        assert waits(await join(launch, "--allocate", "25%")) == {"table", "bus credentials"}
         await launch.rehearsal.transport_tables()
         with pytest.raises(ConfigError, match="At most 75%"):
             await join(launch, "--allocate", "80%")
@@ -103,6 +94,7 @@ async def test_an_operator_is_told_each_wait_until_the_agent_is_ready(launch: La
         answer = await join(launch, *first_run(launch), "--allocate", "25%")
     assert (answer["ready"], answer["sent"]) == (True, [])
     config = load_settings(Path(answer["settings"]), AgentConfig)
+    assert (config.operator, config.operator_key) == (answer["operator"], None)
     assert config.releases
     assert all(creator.delay_s is None for creator in config.releases.creators)
     assert not any(
@@ -110,7 +102,6 @@ async def test_an_operator_is_told_each_wait_until_the_agent_is_ready(launch: La
     )
 
 
-@pytest.mark.slow  # each run decrypts keystores
 async def test_a_new_operator_waits_for_funds_and_for_admission(launch: Launch) -> None:
     answer = await join(launch, "--rpc-url", launch.source.rpc_url, "--operator-set", "2")
     assert waits(answer) == {"funds", "bus credentials"}
@@ -123,8 +114,8 @@ async def test_a_new_operator_waits_for_funds_and_for_admission(launch: Launch) 
 async def test_a_safe_joins_as_the_operators_admin(launch: Launch, tmp_path: Path) -> None:
     safe = await RealSafe.deploy(launch.source)
     as_safe = "--safe", str(safe.address), "--safe-dir", str(tmp_path / "batches")
-    with pytest.raises(ConfigError, match="only be an operator's admin"):
-        await join(launch, *as_safe)
+    with pytest.raises(ConfigError, match="exclude each other"):
+        await join(launch, *as_safe, "--admin", str(safe.address))
     answer = await join(launch, *first_run(launch), "--admin", str(safe.address))
     assert "admin" in waits(answer)
     (batch,) = (await join(launch, *as_safe, "--allocate", "10%"))["batches"]
@@ -135,7 +126,6 @@ async def test_a_safe_joins_as_the_operators_admin(launch: Launch, tmp_path: Pat
     assert (refused["sent"], "admin" in waits(refused)) == ([], True)
 
 
-@pytest.mark.slow  # each run decrypts keystores
 async def test_only_a_choice_makes_stake_slashable(launch: Launch) -> None:
     listed = edit_invitation(launch)["operator_sets"]
     edit_invitation(launch, operator_sets=[listed[0] | {"strategies": [OTHER]}])
@@ -151,7 +141,7 @@ async def test_only_a_choice_makes_stake_slashable(launch: Launch) -> None:
     await launch.source.request("anvil_mine", 51)
     assert (await join(launch))["sent"] == []
     (sent,) = (await join(launch, "--allocate", "50%"))["sent"]
-    assert re.search("join operator set 1 .* earlier allocation of 50.00%", sent)
+    assert re.search("join operator set 1 .* allocation of 50.00%", sent)
 
 
 async def test_a_false_invitation_is_refused_before_anything_is_written(
@@ -180,7 +170,6 @@ async def test_a_false_invitation_is_refused_before_anything_is_written(
     assert await launch.nonces("operator-1") == [0, 0]
 
 
-@pytest.mark.slow
 async def test_joining_revives_no_allocation_of_a_dropped_strategy(launch: Launch) -> None:
     sets, avs = launch.settings()["operator_sets"], Address.parse((await launch.apply("owner"))["avs"])
     operator, manager = launch.account("operator-1"), launch.rehearsal.addresses.allocation_manager
@@ -193,3 +182,116 @@ async def test_joining_revives_no_allocation_of_a_dropped_strategy(launch: Launc
     answer = await launch.command(*words(launch, "-y", "--operator-set", "1"))
     assert "deallocate it first" in str(answer["waiting"])
     assert not await launch.view(MANAGER, manager, "isOperatorSlashable", operator.address, (avs, 1))
+
+
+async def test_a_changed_allocation_is_applied_or_refused(launch: Launch) -> None:
+    answer = await join(launch, *first_run(launch), "--allocate", "50%")
+    lowered = await join(launch, "--allocate", "10%")
+    assert (await allocation(launch, answer), len(lowered["sent"])) == (10**17, 1)
+    assert lowered["allocated"].startswith("50.00%"), "the rest stays slashable during the delay"
+    assert "allocation delay" in waits(await join(launch, "--allocate", "10%"))
+    with pytest.raises(ConfigError, match="no other change until then"):
+        await join(launch, "--allocate", "20%")
+    with pytest.raises(ConfigError, match="none of the chosen operator sets has that strategy"):
+        await join(launch, "--allocate", "10%", "--strategy", OTHER)
+    await launch.source.request("anvil_mine", 51)
+    assert (await join(launch))["allocated"].startswith("10.00%")
+
+
+async def test_changed_account_settings_are_refused(launch: Launch) -> None:
+    options = "--allocation-delay", "5", "--metadata-uri", "https://example.org/a"
+    answer = await join(launch, *first_run(launch), *options)
+    with pytest.raises(ConfigError, match="has no record"):
+        await join(launch, *options)
+    # The stand-in lacks EigenLayer's event, so its address emits the event with other code.
+    manager = launch.rehearsal.addresses.delegation_manager
+    code = await launch.source.request("eth_getCode", manager, "latest")
+    await launch.source.request("anvil_setCode", manager, EMITTER)
+    for uri in ("https://example.org/old", "https://example.org/a"):
+        log = METADATA_TOPIC + encode(["address"], [answer["operator"]]) + encode(["string"], [uri])
+        call = {"from": launch.address("deployer"), "to": manager, "data": "0x" + log.hex()}
+        await launch.source.request("eth_sendTransaction", call)
+        await launch.source.mine()
+    await launch.source.request("anvil_setCode", manager, code)
+
+    assert (await join(launch, *options))["sent"] == []
+    with pytest.raises(ConfigError, match="updateOperatorMetadataURI"):
+        await join(launch, "--allocate", "10%", "--metadata-uri", "https://example.org/old")
+    with pytest.raises(ConfigError, match="delay is 5 blocks"):
+        await join(launch, "--allocate", "10%", "--allocation-delay", "0")
+    assert await allocation(launch, answer) == 0
+
+
+async def test_a_second_avs_gets_its_own_agent_and_a_refusal_allocates_nothing(
+    launch: Launch, tmp_path: Path
+) -> None:
+    first = await join(launch, *first_run(launch), "--allocate", "50%")
+    other = await launch_another(launch, "second")
+    await join(other, *first_run(other))
+    nonces = await launch.nonces("operator-1")
+    with pytest.raises(ConfigError, match="belongs to another AVS"):
+        await join(other, "--folder", str(tmp_path / "operator"), *first_run(other), "--allocate", "10%")
+    with pytest.raises(ConfigError, match=r"At most 20% .* operator set 2"):
+        await join(other, "--operator-set", "1", "--operator-set", "2", "--allocate", "30%")
+    with pytest.raises(ConfigError, match="has another operator"):
+        await join(other, *first_run(other, "operator-2"), "--allocate", "10%")
+    assert await launch.nonces("operator-1") == nonces
+
+    second = await join(other, "--allocate", "25%")
+    assert [await allocation(launch, answer) for answer in (first, second)] == [5 * 10**17, 25 * 10**16]
+    assert await is_member(launch, first)
+    assert await is_member(launch, second)
+    one, two = (load_settings(Path(answer["settings"]), AgentConfig) for answer in (first, second))
+    assert one.operator == two.operator
+    assert one.journal != two.journal
+    assert one.operator_sets[0].bls_key != two.operator_sets[0].bls_key
+
+
+async def test_join_reports_without_the_account_key_and_asks_for_it_to_send(
+    launch: Launch, tmp_path: Path
+) -> None:
+    answer = await join(launch, *first_run(launch), "--allocate", "10%")
+    cold = (tmp_path / "operator-1.key").rename(tmp_path / "cold.key")
+    assert waits(await join(launch)) == {"table", "bus credentials"}
+    assert "account" in waits(await join(launch, "--allocate", "20%"))
+    await join(launch, "--allocate", "20%", "--key", str(cold))
+    assert await allocation(launch, answer) == 2 * 10**17
+
+
+async def test_a_safe_is_the_operator_and_joins_once_its_allocation_is_in_effect(
+    launch: Launch, tmp_path: Path
+) -> None:
+    safe = await RealSafe.deploy(launch.source)
+    launch.edit(operators=[str(safe.address)])
+    await launch.settle()
+    options = (
+        "--rpc-url",
+        launch.source.rpc_url,
+        "--operator-set",
+        "1",
+        "--safe-dir",
+        str(tmp_path / "batches"),
+    )
+    with pytest.raises(ConfigError, match="is not a Safe"):
+        await join(launch, *options, "--safe", OTHER)
+    assert not (tmp_path / "operator").exists()
+
+    options += ("--safe", str(safe.address), "--allocate", "10%", "--allocation-delay", "1")
+    written, again = [await join(launch, *options) for _ in range(2)]
+    (batch,), answer = written["batches"], written["expected"]
+    assert again["batches"][0]["calls"] == batch["calls"], "a batch that awaits signatures stays valid"
+    await safe.execute_file(batch["file"])
+    assert (await allocation(launch, answer), await is_member(launch, answer)) == (10**17, False)
+    await launch.source.mine()
+    (batch,) = (await join(launch, *options))["batches"]
+    await safe.execute_file(batch["file"])
+    assert await is_member(launch, answer)
+    assert (await join(launch, *options))["batches"] == []
+    assert answer["operator"] == str(safe.address)
+    assert {path.name for path in (tmp_path / "operator").iterdir()} == {
+        "agent.yaml",
+        "bus.nk",
+        "keystore.password",
+        "set-1.bn254.json",
+        "state",
+    }

@@ -1,0 +1,31 @@
+"""Shows an operator's transactions to EigenLayer, asks for consent, and sends them."""
+
+from collections.abc import Sequence
+
+from hourglass.avs.joining import OperatorCall
+from hourglass.avs.networks import BUILT_IN
+from hourglass.cli.common.confirmation import require_consent
+from hourglass.cli.common.screen import print_note
+from hourglass.common.terminal_text import sanitize_for_terminal
+from hourglass.operations.payer import Payer
+
+
+async def send_with_consent(calls: Sequence[OperatorCall], payer: Payer, yes: bool) -> list[str]:
+    """Send the calls in order, and return their descriptions. Raises ChainError or ConfigError."""
+    chain_id = payer.chain.chain_id
+    lines = [f"Transactions from {payer.address} on chain {chain_id}. They transfer no ether and no tokens."]
+    for number, step in enumerate(calls, 1):
+        lines.append(
+            f"  {number}. {step.contract.title().replace('_', '')} {step.call.to}: {step.description}."
+        )
+    if chain_id not in BUILT_IN:
+        lines.append(
+            f"! EigenLayer's addresses on chain {chain_id} are not built in. Verify these with another source."
+        )
+    for line in lines:
+        print_note(sanitize_for_terminal(line))
+    require_consent("Send these transactions?", yes)
+    for step in calls:
+        await payer.send(step.call)
+        payer.progress.mark_rerun_safe()
+    return [step.description for step in calls]

@@ -1,0 +1,186 @@
+"""`hourglass avs leave` on the stand-ins for EigenLayer."""
+
+import asyncio
+import shutil
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from avs_launch import Launch, start_launch
+from avs_launch import join as join_with_own_tools
+from avs_operators import allocation, first_run, is_member, join, make_keystores_cheap, waits
+from real_safe import RealSafe
+from typer.testing import CliRunner
+
+from agent.config import AgentConfig
+from agent.signer.keys import open_keys
+from hourglass import Context, Workflow
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate import digests
+from hourglass.certificate.certificates import certify
+from hourglass.certificate.slots import Slot
+from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.client import EvmChain
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.app import app
+from hourglass.cli.common.network import load_network
+from hourglass.errors import ConfigError
+from hourglass.settings.loading import load_settings
+from hourglass.workflow.identifiers import Address, OperatorSetId
+
+DELAY_BLOCKS, FEE_WEI = 50, 10**16
+echo = Workflow("echo")
+
+
+@echo.immediate(operator_set=1, threshold="66.67%", timeout="1h")
+async def reply(ctx: Context) -> int:
+    return 1
+
+
+@pytest.fixture
+async def launch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Launch]:
+    make_keystores_cheap(monkeypatch)
+    async with start_launch(tmp_path) as started:
+        (first,) = started.settings()["operator_sets"]
+        started.edit(bus=None, chains=[], operator_sets=[first, first | {"id": 2, "curve": "ecdsa"}])
+        await started.apply("owner")
+        yield started
+
+
+@pytest.fixture
+async def chain(launch: Launch) -> AsyncIterator[EvmChain]:
+    async with EvmChain.connect(load_network(launch.file.with_name("network.yaml")).chain) as connected:
+        yield connected
+
+
+async def leave(launch: Launch, joined: Any, *more: str) -> Any:
+    return await launch.command("avs", "leave", joined["settings"], "-y", *more)
+
+
+async def execute(launch: Launch, chain: EvmChain) -> Any:
+    owner = TransactionSender(chain, launch.account("owner"))
+    if await chain.latest_workflow(owner.account.address, "echo") is None:
+        await owner.send(RegisterWorkflow(echo.compile()))
+    workflow: Any = await chain.latest_workflow(owner.account.address, "echo")
+    receipt: Any = await owner.send(ExecuteWorkflow(workflow.workflow_id, b"", FEE_WEI))
+    return receipt.events[0].event.execution_id
+
+
+async def complete(launch: Launch, chain: EvmChain, joined: Any, execution: Any) -> None:
+    """Certify the phase with the operator's signature alone."""
+    view: Any = await chain.phase(execution, 0)
+    table: Any = await chain.operator_table(view.operator_set, view.reference_timestamp)
+    slot, result = Slot(chain.chain_id, chain.state_machine, execution, 0, 1, 0, 0), bytes(32)
+    message = digests.message_hash(slot, view.operator_set, view.inputs_hash, result)
+    async with open_keys(load_settings(Path(joined["settings"]), AgentConfig), default_backend()) as keys:
+        signatures = {keys.operator: keys.bls[view.operator_set].sign(table.digest(message))}
+    certificate = certify(table, message, signatures, default_backend()).encode()
+    data = chain.machine.encode_call("submitPhaseResult", execution, 0, 0, result, certificate)
+    await TransactionSender(chain, launch.account("aggregator")).send(CallContract(chain.state_machine, data))
+
+
+async def test_leaving_frees_the_stake_collects_the_pay_and_names_the_running_executions(
+    launch: Launch, chain: EvmChain
+) -> None:
+    joined = await join(launch, *first_run(launch), "--operator-set", "2", "--allocate", "50%")
+    await launch.rehearsal.transport_tables()
+    await complete(launch, chain, joined, await execute(launch, chain))
+    running = await execute(launch, chain)
+    nonces = await launch.nonces("operator-1")
+    unconfirmed = await asyncio.to_thread(CliRunner().invoke, app, ["avs", "leave", joined["settings"]])
+    assert (unconfirmed.exit_code, await launch.nonces("operator-1")) == (2, nonces)
+
+    before = int(await launch.source.request("eth_blockNumber"), 16)
+    left = await leave(launch, joined)
+    for number in (1, 2):
+        assert (await is_member(launch, joined, number), await allocation(launch, joined, number)) == (
+            False,
+            0,
+        )
+    assert left["slashable until block"] == before + 2 + DELAY_BLOCKS
+    assert len(left["claimed"]) == 1
+    assert left["withdrawn"] == left["claimed"]
+    assert [(row["execution"], row["quorum without you"]) for row in left["executions"]] == [
+        (f"0x{running.hex()}", False)
+    ]
+    assert (waits(left), left["agent needed"]) == ({"deallocation delay", "table", "executions"}, True)
+
+    await join_with_own_tools(launch, "operator-2", Address.parse(joined["avs"]))
+    await join_with_own_tools(launch, "operator-3", Address.parse(joined["avs"]), 2, is_ecdsa=True)
+    await launch.rehearsal.transport_tables()
+    await complete(launch, chain, joined, running)
+    await execute(launch, chain)
+    later = await leave(launch, joined)
+    assert (later["sent"], len(later["withdrawn"]), later["executions"]) == ([], 1, [])
+    assert (waits(later), later["agent needed"]) == ({"deallocation delay"}, False)
+
+    await launch.source.request("anvil_mine", DELAY_BLOCKS)
+    done = await leave(launch, joined)
+    assert (done["complete"], done["slashable until"], done["withdrawn"]) == (True, None, [])
+
+
+async def test_one_set_is_left_and_a_pending_allocation_is_removed_by_a_later_run(launch: Launch) -> None:
+    options = *first_run(launch), "--operator-set", "2", "--allocation-delay", "10"
+    joined = await join(launch, *options, "--allocate", "10%")
+    with pytest.raises(ConfigError, match="has only the operator sets 1, 2"):
+        await leave(launch, joined, "--operator-set", "3")
+    left = await leave(launch, joined, "--operator-set", "2")
+    assert (left["sent"], waits(left)) == ([], {"allocation delay"})
+    await launch.source.request("anvil_mine", 10)
+    await leave(launch, joined, "--operator-set", "2")
+    assert [await allocation(launch, joined, number) for number in (1, 2)] == [10**17, 0]
+
+
+async def test_an_admin_safe_leaves_in_one_batch_and_the_operator_withdraws(
+    launch: Launch, chain: EvmChain, tmp_path: Path
+) -> None:
+    safe = await RealSafe.deploy(launch.source)
+    as_safe = "--safe", str(safe.address), "--safe-dir", str(tmp_path / "batches")
+    joined = await join(launch, *first_run(launch), "--allocate", "50%", "--admin", str(safe.address))
+    await safe.execute_file((await join(launch, *as_safe, "--allocate", "50%"))["batches"][0]["file"])
+    await launch.rehearsal.transport_tables()
+    await complete(launch, chain, joined, await execute(launch, chain))
+    with pytest.raises(ConfigError, match=f"may not act .* for {safe.address}"):
+        await leave(launch, joined)
+
+    written = await leave(launch, joined, *as_safe)
+    assert "pay" in waits(written["expected"])
+    assert await is_member(launch, joined)
+    (batch,) = written["batches"]
+    await safe.execute_file(batch["file"])
+    assert (await is_member(launch, joined), await allocation(launch, joined)) == (False, 0)
+    assert (await leave(launch, joined))["withdrawn"] == written["expected"]["claimed"] != []
+
+
+@pytest.mark.parametrize("number", [1, 2], ids=["bn254", "ecdsa"])
+async def test_a_compromised_signing_key_is_retired_and_replaced(
+    launch: Launch, chain: EvmChain, tmp_path: Path, number: int
+) -> None:
+    """Follows the drill in docs/operators/leave-an-avs.md."""
+    options = *first_run(launch)[:-1], str(number), "--allocate", "50%"
+    joined = await join(launch, *options)
+
+    async def key_in_table() -> Any:
+        await launch.rehearsal.transport_tables()
+        state: Any = await operator_set_state(chain, OperatorSetId(Address.parse(joined["avs"]), number))
+        (row,) = state.table.operators
+        return row.pubkey_g1 if number == 1 else row.key
+
+    stolen = await key_in_table()
+    copy = {"settings": shutil.copy(joined["settings"], str(tmp_path / "agent.yaml"))}
+    host = (tmp_path / "operator").rename(tmp_path / "lost")
+    new = "--folder", str(tmp_path / "new"), *options
+    with pytest.raises(ConfigError, match="pass --key or --safe"):
+        await leave(launch, copy)
+    await leave(launch, copy, "--key", str(tmp_path / "operator-1.key"))
+    early = await join(launch, *new)
+    assert (early["sent"], "deallocation delay" in waits(early)) == ([], True)
+
+    await launch.source.request("anvil_mine", DELAY_BLOCKS + 1)
+    assert await is_member(launch, await join(launch, *new), number)
+    assert await key_in_table() != stolen
+    host.rename(tmp_path / "operator")
+    with pytest.raises(ConfigError, match="registered another key"):
+        await join(launch)
