@@ -8,9 +8,10 @@ from collections.abc import Collection, Iterable, Mapping
 
 from hourglass.workflow.identifiers import ChainTime, OperatorSetId
 
-CREATE_OPERATOR_SETS = """
-CREATE TABLE IF NOT EXISTS operator_sets (avs BLOB NOT NULL, set_number INTEGER NOT NULL, since INTEGER NOT NULL) STRICT
-"""
+CREATE_OPERATOR_SETS = (
+    "CREATE TABLE IF NOT EXISTS operator_sets "
+    "(avs BLOB NOT NULL, set_number INTEGER NOT NULL, since INTEGER NOT NULL) STRICT;"
+)
 """Earlier releases ignore this table, so it needs no new schema version."""
 
 
