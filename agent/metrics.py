@@ -72,6 +72,11 @@ WAITING_RELEASES = Metric(
     f"1 for each release that waits for its delay or approval. A creator has at most {MAX_ANNOUNCEMENTS} at a time.",
     ("creator", "project", "digest", "state"),
 )
+UNAPPLIED_SETTINGS = Metric(
+    "hourglass_agent_settings_unapplied",
+    MetricType.GAUGE,
+    "1 while the settings file has changes to `releases` that the agent cannot apply, and otherwise 0.",
+)
 RELEASE_PROCESSES = Metric(
     "hourglass_agent_release_processes", MetricType.GAUGE, "Running processes of releases.", ("creator",)
 )
@@ -144,6 +149,7 @@ METRICS = (
     SET_MEMBERSHIP,
     RELEASES,
     WAITING_RELEASES,
+    UNAPPLIED_SETTINGS,
     RELEASE_PROCESSES,
     CREATOR_NAMES,
     *(SANDBOX_MEMORY, SANDBOX_MEMORY_LIMIT, SANDBOX_CPU, SANDBOX_CPU_LIMIT, SANDBOX_THREADS),
@@ -229,6 +235,7 @@ def release_families(releases: Releases) -> Iterator[Family]:
             if status in WAITING
         }
     )
+    yield UNAPPLIED_SETTINGS.with_value(int(bool(releases.warnings())))
     processes = releases.process_counts().items()
     yield RELEASE_PROCESSES.with_samples({(str(creator),): count for creator, count in processes})
 

@@ -39,6 +39,15 @@ groups:
           summary: "Release {{ $labels.digest }} (project {{ $labels.project }} of {{ $labels.creator }}) awaits review on {{ $labels.instance }}."
           description: "Run `hourglass agent review {{ $labels.digest }}` to see its diff and new permissions, with `--url` from another machine. Then approve or reject it. With a delay, a release that you do not reject is accepted."
 
+      - alert: HourglassSettingsNotApplied
+        expr: >-
+          hourglass_agent_settings_unapplied > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot apply its changed settings file."
+          description: "New decisions on releases may not be in force, and a restart may fail. The agent's log has the cause."
+
       - alert: HourglassReleaseFails
         expr: >-
           hourglass_agent_releases{state=~"failed|missing_secret|missing_endpoint"} > 0

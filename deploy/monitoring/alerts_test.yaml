@@ -82,6 +82,21 @@ tests:
               summary: "1 accepted releases of 0x02 cannot run on agent-1."
               description: "`hourglass doctor` shows the cause, such as a missing secret or wheel. If only the creator can fix a release, reject it to end this alert."
 
+  - name: changed settings that an agent cannot apply
+    interval: 1m
+    input_series:
+      - series: hourglass_agent_settings_unapplied{instance="agent-1"}
+        values: "0x2 1x20"
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HourglassSettingsNotApplied, exp_alerts: []}
+      - eval_time: 5m
+        alertname: HourglassSettingsNotApplied
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: agent-1}
+            exp_annotations:
+              summary: "agent-1 cannot apply its changed settings file."
+              description: "New decisions on releases may not be in force, and a restart may fail. The agent's log has the cause."
+
   - name: stake that signs is close to the threshold before it is missed
     interval: 1m
     input_series:

@@ -115,6 +115,14 @@ RULES = (
         max_alerts=10,
     ),
     Rule(
+        "HourglassSettingsNotApplied",
+        MetricSeries("hourglass_agent_settings_unapplied") > 0,
+        MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} cannot apply its changed settings file.",
+        "New decisions on releases may not be in force, and a restart may fail. The agent's log has the cause.",
+    ),
+    Rule(
         "HourglassReleaseFails",
         MetricSeries("hourglass_agent_releases", {"state": "failed|missing_secret|missing_endpoint"}) > 0,
         5 * MINUTE_S,

@@ -36,7 +36,7 @@ from agent.chain_reads import ChainReads
 from agent.checks import Rejection
 from agent.host.client import Host
 from agent.host.supervisor import Supervisor
-from agent.metrics import release_families, sandbox_families
+from agent.metrics import UNAPPLIED_SETTINGS, release_families, sandbox_families
 from agent.read_point import ReadBlock, ReadPoint
 from agent.releases import following, installer, policy, reporting
 from agent.releases.config import ReleasesConfig
@@ -1459,5 +1459,6 @@ async def test_agent_warns_for_as_long_as_changed_settings_are_not_in_use(world:
             await until(manager.warnings)
             await world.polls()
             assert [warning.reason for warning in manager.warnings()] == [Reason.INVALID_CONFIG]
+            assert UNAPPLIED_SETTINGS.with_value(1) in list(release_families(manager))
             changes.append(world.config())
             await until(lambda: not manager.warnings())
