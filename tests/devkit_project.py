@@ -199,7 +199,7 @@ def running(project: Project) -> Iterator[Nodes]:
     SIGINT is ignored at its start, as a shell has it for what it starts in the background.
     """
     process = subprocess.Popen(
-        project.command("run", project.context_json),
+        project.command("run", project.context_json, "go"),
         cwd=project.folder,
         env=project.environment(),
         stdout=subprocess.PIPE,

@@ -99,7 +99,7 @@ def test_a_project_without_our_command_is_told_how_to_get_it(project: Project) -
 def test_init_installs_nothing_where_the_command_is_there(project: Project) -> None:
     script = project.folder / ".devkit" / "scripts" / "call"
     script.chmod(0o644)
-    finished = project.run("init", "")
+    finished = project.run("init", "go")
     assert finished.returncode == 0, finished.stderr
     assert finished.stdout == ""
     assert script.stat().st_mode & stat.S_IXUSR
@@ -272,7 +272,7 @@ def test_a_wheel_in_the_project_s_folder_can_be_what_the_image_installs() -> Non
 def upgraded(template: Path, project: Project) -> subprocess.CompletedProcess[str]:
     """As DevKit does: from a clone of the newer template, with the project's folder, its version, and the newer one."""
     return subprocess.run(
-        [str(template / ".devkit" / "scripts" / "upgrade"), str(project.folder), "v0.1.0", "main"],
+        [str(template / ".devkit" / "scripts" / "upgrade"), str(project.folder), "v0.1.0", "main", "go"],
         cwd=template,
         capture_output=True,
         text=True,

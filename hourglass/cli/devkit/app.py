@@ -65,7 +65,12 @@ def operator_registrations(context: ContextJson) -> None:
 
 
 @app.command()
-def run(context: ContextJson) -> None:
+def run(
+    context: ContextJson,
+    language: Annotated[
+        str | None, typer.Argument(metavar="LANGUAGE", help="Ignored. DevKit passes the template's language.")
+    ] = None,
+) -> None:
     """Run the context's agents and aggregators until Ctrl-C."""
     raise typer.Exit(supervisor.start_supervised(context))
 
@@ -125,7 +130,7 @@ def check(
         return
     if importlib.util.find_spec("pytest") is None:
         raise invalid_config_error(
-            "pytest is not installed: run `.venv/bin/pip install -r requirements.txt`."
+            f"pytest is not installed: run `{sys.executable} -m pip install -r requirements.txt`."
         )
     _run(sys.executable, "-m", "pytest", "-q", "tests", fine=(0, PYTEST_NO_TESTS_EXIT_CODE))
 
