@@ -966,8 +966,15 @@ class Reason(Enum):
     GUARD_STOPPED = (
         "guard_stopped", Fault.WORLD,
         "The guardian stopped deliveries and feeds on this chain.",
-        "The guard is stopped, or the execution started before the guard was resumed. Its results are never delivered.",
-        "Ask the AVS why it stopped. After its owner has run `hourglass guardian resume`, execute the workflow again.",
+        (
+            "The guard is stopped, or the execution started before the guard was resumed. Its phases' results are "
+                "never delivered. A stream keeps running, but its feeds take no update during the stop."
+        ),
+        (
+            "Ask the AVS why it stopped, and wait until its owner has run `hourglass guardian resume`. A running "
+                "stream then updates its feeds by itself: do not start it again. For a phase's result, start a new "
+                "execution."
+        ),
     )
     VERSION_NOT_TRUSTED = (
         "version_not_trusted", Fault.AUTHOR,
