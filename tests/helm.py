@@ -38,9 +38,11 @@ class Helm:
         """Run it to its end."""
         return subprocess.run([self.binary, *arguments], capture_output=True, text=True, check=False)
 
-    def template(self, values: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    def template(
+        self, values: Path, *arguments: str, release: str = RELEASE
+    ) -> subprocess.CompletedProcess[str]:
         """Render the chart with a file of values."""
-        return self.run("template", RELEASE, str(CHART), "--values", str(values), *arguments)
+        return self.run("template", release, str(CHART), "--values", str(values), *arguments)
 
     def render_file(self, name: str, *arguments: str, chart: Path = CHART) -> Manifest:
         """Return the manifest that one template produces for the example `agent`."""
@@ -57,9 +59,9 @@ class Helm:
         (archive,) = folder.glob("hourglass-*.tgz")
         return archive
 
-    def render(self, example: str, *arguments: str) -> dict[str, Manifest]:
+    def render(self, example: str, *arguments: str, release: str = RELEASE) -> dict[str, Manifest]:
         """What the chart makes of one of its examples, by kind: it has one of each."""
-        done = self.template(values_of(example), *arguments)
+        done = self.template(values_of(example), *arguments, release=release)
         assert done.returncode == 0, done.stderr
         manifests = [one for one in yaml.safe_load_all(done.stdout) if one is not None]
         by_kind = {one["kind"]: one for one in manifests}

@@ -1,4 +1,4 @@
-# The program to run: agent, signer or aggregator. Each operator needs one release, or two with a separate signer.
+# The program to run: agent, signer or aggregator. An operator needs one release per AVS, or two with a separate signer.
 program: agent
 
 # The program's settings, as documented in docs/reference/configuration.md. The chart adds `journal` and `api`.

@@ -231,9 +231,10 @@ def test_changed_settings_restart_the_node(helm: Helm) -> None:
         {"creators": []},
         {"creators": [{"address": CREATOR}, {"address": "0x" + "11" * 20}]},
         {"creators": [{"address": CREATOR, "delay_s": "24h", "limits": {"memory_mib": 256}}]},
+        {"creators": [{"address": CREATOR, "decisions": {"0x" + "12" * 32: "approved"}}]},
         {"index": "https://index.example.org/simple"},
     ],
-    ids=["creator removed", "creator added", "creator changed", "index"],
+    ids=["creator removed", "creator added", "creator changed", "release approved", "index"],
 )
 def test_changed_release_settings_reach_the_running_pod(helm: Helm, change: dict[str, Any]) -> None:
     before, after = helm.render("agent", *with_releases()), helm.render("agent", *with_releases(**change))
@@ -295,6 +296,22 @@ def test_releases_get_their_own_volume(helm: Helm, example: str) -> None:
     assert {"name": "releases", "mountPath": folder} in node(manifests)["volumeMounts"]
     volume = {"name": "releases", "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}}
     assert volume in pod(manifests)["volumes"]
+
+
+def test_two_agents_of_one_operator_share_no_resource_and_have_no_account_key(helm: Helm) -> None:
+    def render(name: str) -> dict[str, Manifest]:
+        return helm.render("agent", *with_releases(), "--set", f"secrets={{{name}-keys}}", release=name)
+
+    first, second = render("oracle"), render("keeper")
+    config = settings(first)
+    assert isinstance(config, AgentConfig)
+    assert config.operator is not None
+    assert config.operator_key is None
+    for kind in first:
+        assert first[kind]["metadata"]["name"] != second[kind]["metadata"]["name"]
+    assert first["Service"]["spec"]["selector"] != second["Service"]["spec"]["selector"]
+    shared = [volume["name"] for volume in pod(first)["volumes"] if volume in pod(second)["volumes"]]
+    assert shared == ["tmp"]  # an emptyDir belongs to its pod
 
 
 def test_an_agent_with_a_signer_keeps_no_journal(helm: Helm) -> None:
