@@ -35,9 +35,10 @@ RANDOMIZED = tuple(
 )
 """The test files whose number of random cases depends on EFFORT."""
 STEPS: dict[str, tuple[str, ...]] = {
-    "sweeps": (*PYTEST, "-m", "soak", "--ignore", "tests/amsterdam"),
+    "sweeps": (*PYTEST, "-m", "soak", "--ignore", "tests/amsterdam", "--ignore", "tests/kubelet"),
     "randomized": ("env", "EFFORT=1", *PYTEST, *RANDOMIZED),
     "amsterdam": (PYTHON, "-m", "amsterdam", "-q", "-n", WORKERS, "--dist", "worksteal"),
+    "kubelet": (PYTHON, "-m", "kubelet", "-v"),
     "simulation": (HOURGLASS, "sim", "--seeds", SEEDS, "--operators", "5", "--phases", "6"),
     "fuzzing": (PYTHON, "-m", "fuzzing", "--seconds", "5", "--inputs", INPUTS),
     "executions": (PYTHON, "-m", "e2e.soak", SECONDS),
