@@ -125,7 +125,10 @@ class RemoteSigner:
 
     def check_freshness(self, now: ChainTime, trusted_s: int) -> bool:
         """Run the journal freshness check. `trusted_s` is ignored: the signer uses its own `journal_trusted_s`."""
-        response = self._request(HeartbeatRequest(now))
+        return self._send_heartbeat(HeartbeatRequest(now, is_starting=True))
+
+    def _send_heartbeat(self, request: HeartbeatRequest) -> bool:
+        response = self._request(request)
         if not isinstance(response, HeartbeatResponse):
             raise _invalid_response_error("The remote signer did not acknowledge the heartbeat")
         return response.doubtful
@@ -135,7 +138,7 @@ class RemoteSigner:
 
         A restarted signer runs its freshness check on the first heartbeat, and signs nothing until then.
         """
-        self.check_freshness(now, 0)
+        self._send_heartbeat(HeartbeatRequest(now))
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Request a signed observation, and verify its slot, operator and signature."""

@@ -92,8 +92,8 @@ class SigningService:
                     for (operator_set, _), key in self.signer.public_keys.items()
                 ]
                 return IdentityResponse(self.signer.operator, tuple(keys[:MAX_KEYS]))
-            case HeartbeatRequest(now):
-                return HeartbeatResponse(self._record_heartbeat(now))
+            case HeartbeatRequest(now, is_starting):
+                return HeartbeatResponse(self._record_heartbeat(now, bool(is_starting)))
             case RecallRequest(slot):
                 return build_recall_response(*self.signer.read_signed_history(slot))
             case UnsignedObservation():
@@ -103,14 +103,15 @@ class SigningService:
                 self._require_signing_allowed(request.slot, request.operator_set)
                 return self.signer.attest(request)
 
-    def _record_heartbeat(self, now: ChainTime) -> bool:
+    def _record_heartbeat(self, now: ChainTime, is_starting: bool) -> bool:
         ahead = now - self.clock()
         if ahead > MAX_CLOCK_SKEW_S:
             raise SignerError(
                 Reason.SIGNER_REFUSED, f"The heartbeat time is {ahead:.0f} s ahead of the signer's clock."
             )
         with self._heartbeat_lock:
-            if self._freshness_checked:
+            # While the agent was stopped, another agent may have signed with another journal.
+            if self._freshness_checked and not is_starting:
                 self.signer.record_heartbeat(now)
                 return False
             may_be_outdated = self.signer.check_freshness(now, self.config.journal_trusted_s)

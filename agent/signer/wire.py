@@ -83,6 +83,8 @@ class HeartbeatRequest:
     """A heartbeat that carries the current chain time."""
 
     now: ChainTime
+    is_starting: bool | None = None
+    """True for an agent's first heartbeat. Agents up to release 0.6.0 omit it, and their signers ignore it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +176,7 @@ Tables = Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]]
 REQUESTS: Tables = {
     "who": (IdentityRequest, {}),
     "recall": (RecallRequest, {"slot": OBSERVATION_SLOT}),
-    "note": (HeartbeatRequest, {"now": TIME}),
+    "note": (HeartbeatRequest, {"now": TIME, "is_starting": optional_codec(FLAG)}),
     "observe": (
         UnsignedObservation,
         {

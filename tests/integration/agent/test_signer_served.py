@@ -124,6 +124,27 @@ async def test_it_signs_what_the_agent_s_own_signer_would_and_remembers(tmp_path
         assert recalled == (seen, (samples.attestation(0, b"a"),))
 
 
+@pytest.mark.parametrize(
+    ("away_s", "has_restarted", "is_trusted"), [(30, True, True), (600, True, False), (600, False, True)]
+)
+async def test_a_signer_that_outlives_its_agent_distrusts_its_journal_after_a_long_downtime(
+    tmp_path: Path, away_s: int, has_restarted: bool, is_trusted: bool
+) -> None:
+    """While the agent was stopped, a standby with another journal may have signed."""
+    async with server(tmp_path), client(asked_by(tmp_path)) as remote:
+        await asyncio.to_thread(remote.check_freshness, NOW, 60)
+        if has_restarted:
+            await asyncio.to_thread(remote.check_freshness, ChainTime(NOW + away_s), 60)
+        else:
+            await asyncio.to_thread(remote.record_heartbeat, ChainTime(NOW + away_s))
+        if is_trusted:
+            assert await attest(remote, b"a") == samples.attestation(0, b"a")
+        else:
+            with pytest.raises(SignerError) as refused:
+                await attest(remote, b"a")
+            assert refused.value.reason is Reason.BELOW_WATERMARK
+
+
 async def test_an_agent_learns_which_keys_it_has_and_can_warn_of_those_that_do_not_count(
     tmp_path: Path,
 ) -> None:
