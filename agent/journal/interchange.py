@@ -5,13 +5,15 @@ new machine from signing a different result for a slot. The file holds complete 
 same responses as before.
 
     {"version": 1, "operator": "0x…", "watermark": 1700000000, "alive": 1700000012,
+     "operator_sets": [{"avs": "0x…", "number": 1}, …],
      "attestations": [{"digest": "0x…", "message": "0x…"}, …],
      "observations": [{"message": "0x…"}, …],
      "past": [{"execution": "0x…", "phase": 0, "attempt": 1}, …]}
 
 `message` is the hex-encoded wire form (`messages.wire`) of the attestation or observation. `past` lists the attempts
-whose signatures have been pruned. An import is a merge: existing entries stay and new entries are added. A conflicting
-digest aborts the import before anything is written.
+whose signatures have been pruned. `operator_sets` lists the sets that the journal protected at the time `alive`; files
+of release 0.6.0 or earlier lack it. An import is a merge: existing entries stay and new entries are added. A
+conflicting digest aborts the import before anything is written.
 """
 
 import json
@@ -24,7 +26,7 @@ from pydantic import Field, ValidationError
 from agent.journal.port import JournalEntry, MergeableJournal, PrunedAttempt, SlotJournal
 from hourglass.errors import DecodeError, SignerError
 from hourglass.reasons import Reason
-from hourglass.settings.types import StrictModel
+from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -32,6 +34,7 @@ from hourglass.workflow.identifiers import (
     ChainTime,
     Digest,
     ExecutionId,
+    OperatorSetId,
     PhaseIndex,
 )
 from hourglass.workflow.speculation import format_round
@@ -54,6 +57,13 @@ class JournalContents:
     entries: Iterable[JournalEntry]
     observations: Iterable[Observation]
     past: Iterable[PrunedAttempt] = ()
+    operator_sets: tuple[OperatorSetId, ...] = ()
+    """The sets for which the heartbeat `alive` vouches. Empty if the journal does not record them."""
+
+
+class _OperatorSet(StrictModel):
+    avs: ChecksummedAddress
+    number: Number
 
 
 class _Attestation(StrictModel):
@@ -79,6 +89,7 @@ class _InterchangeFile(StrictModel):
     attestations: tuple[_Attestation, ...]
     observations: tuple[_Observation, ...]
     past: tuple[_PrunedAttempt, ...] = ()
+    operator_sets: tuple[_OperatorSet, ...] = ()
 
 
 def encode_journal(contents: JournalContents) -> Iterator[bytes]:
@@ -90,6 +101,9 @@ def encode_journal(contents: JournalContents) -> Iterator[bytes]:
         "alive": contents.alive,
     }
     yield json.dumps(fields).removesuffix("}").encode()
+    if contents.operator_sets:
+        sets = ({"avs": str(avs), "number": number} for avs, number in contents.operator_sets)
+        yield from _encode_list("operator_sets", sets)
     attested = (
         {"digest": "0x" + entry.digest.hex(), "message": "0x" + encode(entry.attestation).hex()}
         for entry in contents.entries
@@ -122,6 +136,7 @@ def decode_journal(data: bytes) -> JournalContents:
         entries = tuple(_parse_entry(entry, operator) for entry in file.attestations)
         observations = tuple(_parse_observation(entry, operator) for entry in file.observations)
         past = tuple(map(_parse_pruned_attempt, file.past))
+        sets = tuple(OperatorSetId(Address.parse(each.avs), each.number) for each in file.operator_sets)
     except ValidationError as error:
         first = error.errors()[0]
         where = ".".join(str(part) for part in first["loc"])
@@ -131,7 +146,7 @@ def decode_journal(data: bytes) -> JournalContents:
     except ValueError as error:
         raise DecodeError(Reason.MALFORMED, f"{error}.") from error
     alive = None if file.alive is None else ChainTime(file.alive)
-    return JournalContents(operator, ChainTime(file.watermark), alive, entries, observations, past)
+    return JournalContents(operator, ChainTime(file.watermark), alive, entries, observations, past, sets)
 
 
 def merge(contents: JournalContents, into: MergeableJournal) -> int:
@@ -151,9 +166,10 @@ def merge(contents: JournalContents, into: MergeableJournal) -> int:
                 f"The two journals hold conflicting signatures for execution 0x{slot.execution_id.hex()}, phase "
                 f"{slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {format_round(slot.round)}.",
             )
-    into.record_all(
-        new, contents.observations, contents.alive or ChainTime(0), contents.watermark, contents.past
-    )
+    alive = contents.alive or ChainTime(0)
+    # The later heartbeat is kept, and it vouches only for the sets of its own journal.
+    sets = contents.operator_sets if alive > (into.last_heartbeat or 0) else ()
+    into.record_all(new, contents.observations, alive, contents.watermark, contents.past, sets)
     return len(new)
 
 
@@ -167,7 +183,8 @@ def journal_contents(
     """Combine a journal's entries with its watermark and last heartbeat for export."""
     # The format has one watermark for all operator sets.
     watermark = max([journal.watermark, *journal.set_watermarks.values()])
-    return JournalContents(operator, watermark, journal.last_heartbeat, entries, observations, past)
+    sets = tuple(sorted(journal.set_watermarks))
+    return JournalContents(operator, watermark, journal.last_heartbeat, entries, observations, past, sets)
 
 
 def _parse_entry(entry: _Attestation, operator: Address) -> JournalEntry:

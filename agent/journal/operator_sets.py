@@ -24,7 +24,7 @@ def plan_set_watermarks(
     """Return the watermark of each served set. A set that is no longer served is dropped, so it is new if it returns.
 
     Args:
-        recorded: The watermarks so far. Empty for a new or imported journal, and for a journal of an earlier release.
+        recorded: The watermarks so far. Empty for a new journal, and for a journal or an import of an earlier release.
         signed: The sets of the journal's attestations. Read only if nothing is recorded: the journal then protects all
             served sets, unless its attestations are all for other sets.
         served: The sets for which the signer has keys.

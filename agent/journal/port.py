@@ -107,6 +107,10 @@ class MergeableJournal(SlotJournal, Protocol):
         alive: ChainTime,
         watermark: ChainTime,
         past: Iterable[PrunedAttempt] = (),
+        operator_sets: Collection[OperatorSetId] = (),
     ) -> None:
-        """Add another journal's entries in one durable, atomic commit. Existing entries are kept."""
+        """Add another journal's entries in one durable, atomic commit. Existing entries are kept.
+
+        Any `operator_sets` replace the sets that the journal protects.
+        """
         ...

@@ -379,10 +379,7 @@ class Journal:
         with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
             planned = plan_set_watermarks(self._set_watermarks, read_signed_sets(), operator_sets, since)
             if planned != self._set_watermarks:
-                rows = [(bytes(avs), number, time) for (avs, number), time in planned.items()]
-                self._write(
-                    ("DELETE FROM operator_sets", [()]), ("INSERT INTO operator_sets VALUES (?, ?, ?)", rows)
-                )
+                self._write(*_replace_operator_sets(planned))
                 self._set_watermarks = planned
 
     def record_all(
@@ -392,8 +389,13 @@ class Journal:
         alive: ChainTime,
         watermark: ChainTime,
         past: Iterable[PrunedAttempt] = (),
+        operator_sets: Collection[OperatorSetId] = (),
     ) -> None:
-        """Add another journal's entries in one durable, atomic commit. Existing entries are kept."""
+        """Add another journal's entries in one durable, atomic commit. Existing entries are kept.
+
+        Any `operator_sets` replace the sets that the journal protects.
+        """
+        protected = dict.fromkeys(operator_sets, ChainTime(0))
         with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
             self._may_have_pruned = True
             self._write_with_timestamps(
@@ -402,7 +404,9 @@ class Journal:
                 (f"INSERT OR IGNORE INTO {ATTESTATION_VALUES}", self._attestation_rows(entries)),
                 (f"INSERT OR IGNORE INTO {OBSERVATION_VALUES}", self._observation_rows(observations)),
                 ("INSERT OR IGNORE INTO past VALUES (?, ?, ?)", past),
+                *(_replace_operator_sets(protected) if protected else ()),
             )
+            self._set_watermarks = protected or self._set_watermarks
 
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -517,6 +521,11 @@ class Journal:
             f"SELECT * FROM observations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?)", _slot_key(slot)
         ).fetchone()
         return None if row is None else _observation_from_row(slot, row)
+
+
+def _replace_operator_sets(watermarks: Mapping[OperatorSetId, ChainTime]) -> tuple[Change, Change]:
+    rows = [(bytes(avs), number, since) for (avs, number), since in watermarks.items()]
+    return ("DELETE FROM operator_sets", [()]), ("INSERT INTO operator_sets VALUES (?, ?, ?)", rows)
 
 
 def _write_high_water_mark(mark: int, generation: int, state: str = OPEN) -> None:

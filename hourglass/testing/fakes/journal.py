@@ -107,6 +107,7 @@ class MemoryJournal:
         alive: ChainTime,
         watermark: ChainTime,
         past: Iterable[PrunedAttempt] = (),
+        operator_sets: Collection[OperatorSetId] = (),
     ) -> None:
         """Import another journal's records. Existing entries take precedence."""
         for entry in entries:
@@ -114,6 +115,7 @@ class MemoryJournal:
         for observation in observations:
             self.record_observation(observation)
         self._past = self._past.union(past)
+        self.set_watermarks = dict.fromkeys(operator_sets, ChainTime(0)) or self.set_watermarks
         self.record_heartbeat_time(alive, watermark)
 
 

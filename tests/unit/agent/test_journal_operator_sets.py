@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import samples
 
-from agent.journal.interchange import journal_contents
+from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
 from agent.signer.signer import OperatorKeys, Signer
 from hourglass.errors import SignerError
@@ -38,6 +38,12 @@ def signs(signer: Signer, operator_set: OperatorSetId, began: int) -> bool:
     return True
 
 
+def export_and_import(source: Path, target: Path) -> None:
+    with Journal.open(source) as old, Journal.open(target) as new:
+        file = b"".join(encode_journal(journal_contents(samples.OPERATORS[0], old, *old.iter_contents())))
+        merge(decode_journal(file), new)
+
+
 def test_a_set_that_moves_between_journals_is_not_signed_twice(tmp_path: Path) -> None:
     with agent(tmp_path / "a", 100, FIRST) as a, agent(tmp_path / "b", 100, SECOND):
         assert signs(a, FIRST, 105)
@@ -56,6 +62,30 @@ def test_a_new_set_does_not_interrupt_the_others_and_its_watermark_is_exported(t
     with agent(tmp_path / "a", 110, FIRST, SECOND) as signer:
         assert (signs(signer, FIRST, 105), signs(signer, SECOND, 110)) == (True, False)
         assert journal_contents(signer.operator, signer.journal, (), ()).watermark == 111
+
+
+@pytest.mark.parametrize("has_signed", [False, True])
+def test_an_imported_journal_is_trusted_only_for_the_sets_that_it_protected(
+    tmp_path: Path, has_signed: bool
+) -> None:
+    with agent(tmp_path / "a", 100, FIRST) as a, agent(tmp_path / "b", 100, SECOND) as b:
+        assert not has_signed or signs(a, FIRST, 101)
+        assert signs(b, SECOND, 105)
+    export_and_import(tmp_path / "a", tmp_path / "c")
+    with agent(tmp_path / "c", 110, FIRST, SECOND) as c:
+        assert (signs(c, FIRST, 105), signs(c, SECOND, 105)) == (True, False)
+
+
+@pytest.mark.parametrize("order", ["ab", "ba"])
+def test_importing_a_recent_journal_does_not_vouch_for_an_outdated_one(tmp_path: Path, order: str) -> None:
+    with agent(tmp_path / "a", 100, FIRST) as a, agent(tmp_path / "b", 100, SECOND) as b:
+        assert signs(a, FIRST, 101)
+        assert signs(b, SECOND, 101)
+        a.record_heartbeat(ChainTime(1_000))
+    source, target = (tmp_path / name for name in order)
+    export_and_import(source, target)
+    with agent(target, 1_010, FIRST, SECOND) as merged:
+        assert (signs(merged, FIRST, 500), signs(merged, SECOND, 500)) == (True, False)
 
 
 @pytest.mark.parametrize(
