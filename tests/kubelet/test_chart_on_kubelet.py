@@ -63,6 +63,7 @@ class Operator:
         text = output_of(run_in(cluster.node, "cat", f"/network/{name}/agent.yaml"))
         config = yaml.safe_load(text.replace("/etc/hourglass/", "/etc/hourglass/secrets/"))
         assert "operator_key" not in config
+        config["releases"].pop("index", None)  # a folder that only the Compose agents mount
         del config["journal"], config["workflows"], config["releases"]["creators"][0]["delay_s"]
         repository, tag = AGENT_IMAGE.split(":")
         image = {"repository": repository, "tag": tag, "pullPolicy": "Never"}
