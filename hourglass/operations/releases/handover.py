@@ -6,7 +6,7 @@ second replacement.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import Literal
@@ -44,6 +44,8 @@ Starter = Literal["creator", "timed schedule", "renewal account", "other"]
 
 "other" is any other starter that the workflow's creator trusts. The creator cannot restart or cancel such an execution.
 """
+Replacement = tuple[WorkflowExecutionStarted, ExecutionId]
+"""The start of an old execution, and the ID of the execution that replaces it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,12 +75,8 @@ class StreamMover:
     latest: RegisteredWorkflow
     max_fee: str | None = None
 
-    async def move(self, timeout_s: float) -> list[Handover]:
-        """Replace the running streams of earlier versions. Raises ChainError.
-
-        An old execution keeps running if its replacement cannot be started, or has no certified value within
-        `timeout_s`. That does not affect the other streams.
-        """
+    async def start_replacements(self) -> tuple[list[Handover], list[Replacement]]:
+        """Start the missing replacements. Returns the streams that cannot move, and those that have a replacement."""
         running = [stream async for stream in self._running_streams()]
         replacements = {
             stream.start.payload: stream.start.execution_id
@@ -101,25 +99,7 @@ class StreamMover:
                     continue
                 self.payer.progress.mark_rerun_safe()
             moving.append(stream.start)
-        if not moving:
-            return outcomes
-        if is_simulated():
-            # Operators cannot serve an execution that exists only in the batch. The next run cancels the old ones.
-            detail = "run this command again after the Safe has executed the batch, to cancel it"
-            return outcomes + [
-                Handover(old.execution_id, "kept", replacements[old.payload], detail) for old in moving
-            ]
-        self.payer.progress.note(f"Waiting for the first certified values of version {self.latest.version}.")
-        waiting = self._live_payloads({old.payload for old in moving}, timeout_s)
-        live = await self.payer.progress.during("Handing over the streams", waiting)
-        for old in moving:
-            if old.payload in live:
-                await self._cancel(old)
-                outcomes.append(Handover(old.execution_id, "replaced", replacements[old.payload]))
-            else:
-                detail = f"no aggregator in the network file served a value of its replacement within {timeout_s:g} s"
-                outcomes.append(Handover(old.execution_id, "waiting", replacements[old.payload], detail))
-        return outcomes
+        return outcomes, [(old, replacements[old.payload]) for old in moving]
 
     async def list_running(self) -> list[RunningStream]:
         """Return the running streams that the registration of another version would affect."""
@@ -196,7 +176,7 @@ class StreamMover:
         events = (logged.event for logged in receipt.events)
         return next(event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
 
-    async def _live_payloads(self, payloads: set[bytes], timeout_s: float) -> set[bytes]:
+    async def live_payloads(self, payloads: set[bytes], timeout_s: float) -> set[bytes]:
         """Wait up to `timeout_s` for the latest version's streams to produce values, and return the payloads that
         succeeded.
 
@@ -224,8 +204,53 @@ class StreamMover:
             await asyncio.sleep(OVERLAP_S)
         return live
 
-    async def _cancel(self, old: WorkflowExecutionStarted) -> None:
-        if not await is_running(self.payer.chain, old.execution_id):
-            return
-        await cancel(self.payer.chain, self.payer.sender, old.execution_id)
-        self.payer.progress.mark_rerun_safe()
+
+async def hand_over_streams(
+    payer: Payer, versions: Sequence[RegisteredWorkflow], max_fee: str | None, timeout_s: float
+) -> list[Handover]:
+    """Replace the running streams of these workflows' earlier versions. Raises ChainError.
+
+    An old execution keeps running if its replacement cannot be started, or has no certified value within
+    `timeout_s`. That does not affect the other streams. All values are awaited before the first cancellation, because
+    a Safe's first call moves all later reads to a fork.
+    """
+    outcomes: list[Handover] = []
+    moving: list[tuple[StreamMover, list[Replacement]]] = []
+    for latest in versions:
+        mover = StreamMover(payer, latest, max_fee)
+        unmoved, replacements = await mover.start_replacements()
+        outcomes += unmoved
+        if replacements:
+            moving.append((mover, replacements))
+    if not moving:
+        return outcomes
+    if is_simulated():
+        # Operators cannot serve an execution that exists only in the batch. The next run cancels the old ones.
+        detail = "run this command again after the Safe has executed the batch, to cancel it"
+        return outcomes + [
+            Handover(old.execution_id, "kept", new, detail) for _, pairs in moving for old, new in pairs
+        ]
+    for mover, _ in moving:
+        payer.progress.note(f"Waiting for the first certified values of version {mover.latest.version}.")
+
+    async def wait_for_values() -> list[set[bytes]]:
+        return await asyncio.gather(
+            *(mover.live_payloads({old.payload for old, _ in pairs}, timeout_s) for mover, pairs in moving)
+        )
+
+    live_payloads = await payer.progress.during("Handing over the streams", wait_for_values())
+    for (_, pairs), live in zip(moving, live_payloads, strict=True):
+        for old, new in pairs:
+            if old.payload in live:
+                await _cancel(payer, old)
+                outcomes.append(Handover(old.execution_id, "replaced", new))
+            else:
+                detail = f"no aggregator in the network file served a value of its replacement within {timeout_s:g} s"
+                outcomes.append(Handover(old.execution_id, "waiting", new, detail))
+    return outcomes
+
+
+async def _cancel(payer: Payer, old: WorkflowExecutionStarted) -> None:
+    if await is_running(payer.chain, old.execution_id):
+        await cancel(payer.chain, payer.sender, old.execution_id)
+        payer.progress.mark_rerun_safe()

@@ -21,7 +21,7 @@ from hourglass.operations.registration import (
     is_already_registered,
     register,
 )
-from hourglass.operations.releases.handover import Handover, StreamMover
+from hourglass.operations.releases.handover import Handover, hand_over_streams
 from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.operations.releases.restarts import MAX_PER_BATCH, Restart, Restarter
 from hourglass.operations.releases.waiting import MAX_SHOWN
@@ -205,9 +205,8 @@ async def _move_executions(
         postponement = "run this command again after the Safe has executed the batch, to restart it"
     elif switch.readiness is not None and not switch.readiness.has_quorum:
         postponement = "no quorum is ready for the new version. Run this command again once one is"
-    for latest in versions:
-        mover = StreamMover(payer, latest, options.max_fee)
-        switch.handovers += await mover.move(min(options.timeout_s, HANDOVER_TIMEOUT_S))
+    timeout_s = min(options.timeout_s, HANDOVER_TIMEOUT_S)
+    switch.handovers += await hand_over_streams(payer, versions, options.max_fee, timeout_s)
     for latest in versions:
         moved = sum(step.state in ("restarted", "cancelled") for step in switch.restarts)
         limit = MAX_PER_BATCH - moved if is_for_safe() else None

@@ -18,7 +18,8 @@ from shared_chain import SharedChain
 from typer.testing import CliRunner
 
 from hourglass.chain.call_descriptions import describe_call
-from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout, Receipt
+from hourglass.chain.calldata import encode_calldata
+from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout, ExecuteWorkflow, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
@@ -182,7 +183,7 @@ async def test_publish_and_rollback_resume_after_every_transaction(
         return payloads
 
     monkeypatch.setattr(TransactionSender, "send", send_and_stop)
-    monkeypatch.setattr(StreamMover, "_live_payloads", all_are_live)
+    monkeypatch.setattr(StreamMover, "live_payloads", all_are_live)
 
     async def finish(command: Command, interrupt: bool) -> Switch:
         nonlocal is_interrupting
@@ -253,7 +254,7 @@ def live_streams(monkeypatch: pytest.MonkeyPatch) -> None:
     async def all_are_live(_: StreamMover, payloads: set[bytes], timeout_s: float) -> set[bytes]:
         return payloads
 
-    monkeypatch.setattr(StreamMover, "_live_payloads", all_are_live)
+    monkeypatch.setattr(StreamMover, "live_payloads", all_are_live)
 
 
 async def test_rollback_names_the_release_that_a_republished_source_replaced(
@@ -709,6 +710,44 @@ async def test_an_execution_that_moves_on_just_before_its_cancellation_is_not_re
         assert [step.state for step in (await author.publishing(2, "guard")()).restarts] == ["failed"]
         assert not (await roll_back(payer, None, None, FORCED)).restarts
         assert await running_guards(payer) == []
+
+
+@pytest.mark.usefixtures("live_streams")
+async def test_one_batch_of_a_safe_cancels_the_old_streams_of_all_workflows(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    second_stream = """
+index = Workflow("index")
+
+@index.continuous(**TERMS, timeout="1h", interval="1s", keep="latest")
+async def level(ctx: Context) -> int:
+    return {code}
+"""
+    monkeypatch.setitem(globals(), "SOURCE", SOURCE.replace("ticker.every", "# ") + second_stream)
+    async with author_on(shared_chain, tmp_path) as author:
+        payer, safe = author.payer, await RealSafe.deploy(author.anvil)
+        machine, names = payer.chain.machine, ("ticker", "index")
+        allow = machine.encode_call("authorizeWorkflowCreator", str(safe.address), True)
+        await payer.send(CallContract(payer.chain.state_machine, allow))
+        mirrors = [payer.network.chain.rpc_url.replace("http", "https")]
+        async with Client.from_network(tmp_path / "network.yaml") as client:
+
+            async def publish(code: int) -> list[str]:
+                async with client.as_safe(safe.address, tmp_path) as batches:
+                    await client.publish(tmp_path / f"release-{code}", force=True, mirrors=mirrors)
+                await safe.execute_file(batches[0].file)
+                return [call.function for call in batches[0].calls]
+
+            for code in (1, 2):
+                author.publishing(code, *names)
+            await publish(1)
+            for name in names:
+                latest = await payer.chain.latest_workflow(safe.address, name)
+                assert latest is not None
+                data = encode_calldata(machine, ExecuteWorkflow(latest.workflow_id, b""))
+                await safe.execute([(payer.chain.state_machine, 0, data)])
+            assert (await publish(2))[-2:] == ["executeWorkflow"] * 2
+            assert await publish(2) == ["cancelExecution"] * 2
 
 
 @pytest.mark.usefixtures("watching")

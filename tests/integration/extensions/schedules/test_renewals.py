@@ -50,7 +50,7 @@ from hourglass.extensions.schedules.jobs import renewals as renewal_job
 from hourglass.operations import streaming
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.policies import finding
-from hourglass.operations.releases.handover import StreamMover
+from hourglass.operations.releases.handover import StreamMover, hand_over_streams
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
@@ -320,7 +320,7 @@ async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest
     async def all_are_live(_: StreamMover, payloads: set[bytes], timeout_s: float) -> set[bytes]:
         return payloads  # No operators run here.
 
-    monkeypatch.setattr(StreamMover, "_live_payloads", all_are_live)
+    monkeypatch.setattr(StreamMover, "live_payloads", all_are_live)
     async with two_chains(tmp_path) as world:
         (row,), _ = await world.run(ALICE, f"{CREATE} --renewal-deposit 1")
         started, _ = await world.run(ALICE, f"schedule run-now {row['schedule']}")
@@ -337,7 +337,9 @@ async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest
         await world.send(ALICE, RegisterWorkflow(TICKER))
         network = NetworkConfig.model_validate(world.network | {"aggregators": ["http://127.0.0.1:1"]})
         payer = create_payer(world.account(ALICE), world.home, network, TerminalProgress())
-        moved = await StreamMover(payer, await world.home.latest_workflow(payer.address, "ticker")).move(1)
+        moved = await hand_over_streams(
+            payer, [await world.home.latest_workflow(payer.address, "ticker")], None, 1
+        )
         assert {one.old: one.state for one in moved} == {original: "replaced", replacement: "replaced"}
         assert (await world.home.execution(replacement)).status is ExecutionStatus.CANCELLED
         (new,) = {one.new for one in moved}
