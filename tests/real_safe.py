@@ -18,8 +18,9 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import Contract
 from hourglass.chain.create2 import FACTORY, SALT
-from hourglass.chain.gas_limits import GAS_CAP
+from hourglass.chain.transactions.storage_costs import read_storage_prices
 from hourglass.common.keccak import keccak
+from hourglass.testing.anvil import Anvil
 from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
@@ -59,8 +60,9 @@ class RealSafe:
     ) -> "RealSafe":
         """Deploy a Safe. With the `owners` of a Safe on another chain, it gets the same address."""
         owners = owners or new_owners()
-        code = await chain.request("eth_getCode", str(FACTORY), "latest")
-        await chain.request("anvil_setCode", str(SAFE_FACTORY), code)
+        if await chain.request("eth_getCode", str(SAFE_FACTORY), "latest") == "0x":
+            code = await chain.request("eth_getCode", str(FACTORY), "latest")
+            await chain.request("anvil_setCode", str(SAFE_FACTORY), code)
         singleton, factory, multi_send = [
             await _deploy(chain, path)
             for path in ("Safe", "proxies/SafeProxyFactory", "libraries/MultiSendCallOnly")
@@ -128,8 +130,10 @@ async def _relay(chain: DevelopmentChain, to: Address, data: bytes) -> dict[str,
     # `eth_accounts` also lists the unfunded accounts that earlier tests impersonated on a shared chain.
     sender = str(chain.accounts[-1].address)
     # Anvil lacks the key of the account that `DevelopmentChain.connect` creates.
-    await chain.request("anvil_impersonateAccount", sender)
-    call = {"from": sender, "to": str(to), "data": "0x" + data.hex(), "gas": hex(GAS_CAP)}
+    if not isinstance(chain, Anvil):
+        await chain.request("anvil_impersonateAccount", sender)
+    gas = (await read_storage_prices(chain.rpc)).gas_cap
+    call = {"from": sender, "to": str(to), "data": "0x" + data.hex(), "gas": hex(gas)}
     await chain.request("eth_call", call, "latest")
     tx_hash = await chain.request("eth_sendTransaction", call)
     async with asyncio.timeout(RPC_TIMEOUT_S):

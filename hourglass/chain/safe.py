@@ -23,7 +23,11 @@ MULTI_SEND_ADDRESSES = tuple(
 """The addresses of `MultiSendCallOnly` 1.4.1 and 1.3.0, from github.com/safe-global/safe-deployments."""
 CALL, DELEGATE_CALL = 0, 1
 MAX_BATCH_GAS = 15_000_000
-"""The gas of one batch's calls. It leaves room for the Safe's own work below the limit of EIP-7825."""
+"""The execution gas of one batch's calls. It leaves room for the Safe's own work below the limit of EIP-7825."""
+USABLE_GAS_PERCENT = 90
+"""The share of a transaction's total gas limit that a batch's calls may use."""
+GUARD_SLOT = keccak(b"guard_manager.guard.address")
+"""The storage slot in which a Safe keeps its transaction guard."""
 MAX_BATCH_BYTES = 120_000
 """The calldata of one batch's calls. Mempools reject transactions above 128 KiB."""
 _STARTS = "executeWorkflow", "startNow"
@@ -51,20 +55,29 @@ class SafeCall:
     function: str = ""
     description: str = ""
     gas: int = 0
-    """The gas that the call used in the simulation."""
+    """The gas that the call used in the simulation, at the real chain's prices."""
+    storage_gas: int = 0
+    """The part of `gas` that the chain meters separately from execution (EIP-8037)."""
 
 
-def split_into_batches(calls: Sequence[SafeCall]) -> list[list[SafeCall]]:
-    """Split calls, in order, into the fewest batches that each fit into one transaction."""
+def split_into_batches(calls: Sequence[SafeCall], gas_cap: int) -> list[list[SafeCall]]:
+    """Split calls, in order, into the fewest batches that each fit into one transaction of at most `gas_cap` gas."""
     batches: list[list[SafeCall]] = []
     for group in _indivisible_groups(calls):
         joined = [*batches[-1], *group] if batches else []
-        gas, size = sum(each.gas for each in joined), sum(len(_pack(each)) for each in joined)
-        if joined and gas <= MAX_BATCH_GAS and size <= MAX_BATCH_BYTES:
+        if joined and _fits(joined, gas_cap):
             batches[-1] = joined
         else:
             batches.append(group)
     return batches
+
+
+def _fits(calls: Sequence[SafeCall], gas_cap: int) -> bool:
+    return (
+        sum(call.gas for call in calls) <= gas_cap * USABLE_GAS_PERCENT // 100
+        and sum(call.gas - call.storage_gas for call in calls) <= MAX_BATCH_GAS
+        and sum(len(_pack(call)) for call in calls) <= MAX_BATCH_BYTES
+    )
 
 
 def _indivisible_groups(calls: Sequence[SafeCall]) -> list[list[SafeCall]]:
@@ -104,9 +117,9 @@ def approved_signatures(owners: Sequence[Address]) -> bytes:
 
 
 def builder_file(
-    chain_id: int, safe: Address, calls: Sequence[SafeCall], description: str, created_at_s: int
+    chain_id: int, safe: Address, calls: Sequence[SafeCall], name: str, description: str, created_at_s: int
 ) -> dict[str, Any]:
-    """Return the contents of a file that the Safe's Transaction Builder imports."""
+    """Return the contents of a file that the Safe's Transaction Builder imports. The app shows only the name."""
     meta = {"name": None, "description": description, "createdFromSafeAddress": str(safe)}
     transactions = [
         {
@@ -127,7 +140,7 @@ def builder_file(
     }
     # The Transaction Builder warns about a file without this checksum, which does not cover the name.
     checksum = "0x" + keccak(_checksum_text(file).encode()).hex()
-    return file | {"meta": meta | {"name": "Hourglass", "checksum": checksum}}
+    return file | {"meta": meta | {"name": name, "checksum": checksum}}
 
 
 def _pack(call: SafeCall) -> bytes:

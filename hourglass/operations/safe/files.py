@@ -2,6 +2,7 @@
 
 import json
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,7 +28,7 @@ class SafeBatch:
     file: Path
     """The file to import into the Safe's Transaction Builder."""
     calldata_file: Path
-    """The same calls as plain text, for review and for other tools."""
+    """The same calls as plain text, with the Safe's address and the warnings, for review and for other tools."""
     calls: tuple[SafeCall, ...]
     """The calls in order, each with `to`, `value_wei`, `data` and `description`."""
     caveats: tuple[str, ...]
@@ -35,7 +36,7 @@ class SafeBatch:
     block: int
     """The number of the block whose state the simulation used."""
     gas: int
-    """The gas that the Safe's transaction used in the simulation."""
+    """The gas that the Safe's transaction used in the simulation, at the real chain's prices."""
 
 
 async def write_batches(
@@ -74,6 +75,24 @@ def _file_name(batch: Batch, safe: Address) -> str:
     return f"safe-{batch.chain_id}{part}-{digest}.json"
 
 
+def _display_name(batch: Batch, safe: Address, warnings: int, calldata_file: Path) -> str:
+    """Return the only text about a batch that the Transaction Builder shows. The app may cut off its end."""
+    part = f", part {batch.part} of {batch.parts}" if batch.parts > 1 else ""
+    functions = ", ".join(dict.fromkeys(call.function for call in batch.calls if call.function))
+    advice = f" (read {warnings} warning{'s' * (warnings > 1)} in {calldata_file.name})" if warnings else ""
+    return f"Hourglass{part}{advice}: {functions or 'calls'} from {safe}"
+
+
+def _plain_text(batch: Batch, safe: Address, caveats: Sequence[str]) -> str:
+    """Return a paragraph of `name: value` lines about the batch, and one for each call."""
+    header = [("from", safe), ("chain id", batch.chain_id), ("part", f"{batch.part} of {batch.parts}")]
+    paragraphs: list[Sequence[tuple[str, object]]] = [
+        [*header, *(("warning", caveat) for caveat in caveats)],
+        *(list(call_fields(call).items()) for call in batch.calls),
+    ]
+    return "\n".join("".join(f"{name}: {value}\n" for name, value in fields) for fields in paragraphs)
+
+
 def write_batch(batch: Batch, safe: Address, file: Path) -> SafeBatch:
     """Write a batch's Transaction Builder file and its plain calldata. Raises ConfigError.
 
@@ -86,9 +105,9 @@ def write_batch(batch: Batch, safe: Address, file: Path) -> SafeBatch:
             "the parts in order. Each part is atomic, but the whole is not."
         )
     description = "\n".join([*(call.description for call in batch.calls), *caveats])
-    contents = builder_file(batch.chain_id, safe, batch.calls, description, int(time.time()))
-    calldata_file, calls = file.with_suffix(".txt"), map(call_fields, batch.calls)
-    plain = "\n".join("".join(f"{name}: {value}\n" for name, value in call.items()) for call in calls)
+    calldata_file, plain = file.with_suffix(".txt"), _plain_text(batch, safe, caveats)
+    name = _display_name(batch, safe, len(caveats), calldata_file)
+    contents = builder_file(batch.chain_id, safe, batch.calls, name, description, int(time.time()))
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(json.dumps(contents, indent=2) + "\n", "utf-8")

@@ -12,17 +12,35 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.anvil.process import AnvilProcess, anvil_command
+from hourglass.chain.endpoints.provider_errors import BLOCK_MISSING
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import MAX_SIMULATION_GAS
+from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices, read_storage_prices
 from hourglass.errors import ChainError
+from hourglass.operations.safe.repricing import StateChanges
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 READ_METHODS = ("eth_get", "eth_chainId", "eth_blockNumber", "eth_gasPrice", "eth_feeHistory", "eth_call")
 """Prefixes of the methods that the relay forwards."""
 METHOD_NOT_FOUND, SERVER_ERROR = -32601, -32000
 RPC_TIMEOUT_S = 60.0
 """The timeout of a request to anvil, which may have to fetch much state from the real chain first."""
+STATE_MISSING = (*BLOCK_MISSING, "historical state", "is pruned")
+"""Parts of the errors with which endpoints reject a read of a block whose state they have discarded."""
+
+
+@dataclass(frozen=True, slots=True)
+class MinedCall:
+    """A call that the fork has executed."""
+
+    receipt: dict[str, Any]
+    """The JSON-RPC receipt."""
+    gas: int
+    """The gas used, at the real chain's prices."""
+    storage_gas: int = 0
+    """The part of `gas` that the real chain meters separately from execution."""
 
 
 @dataclass(slots=True)
@@ -33,6 +51,12 @@ class Fork:
     """The connection to anvil."""
     block: int
     """The number of the real block that the fork continues."""
+    prices: StoragePrices | None
+    """The real chain's prices for storage, or None if its endpoint cannot measure them."""
+    gas_cap: int
+    """The most gas that a transaction on the real chain can use, if a wallet must be able to estimate it."""
+    _needs_repricing: bool
+    """True if the real chain has the Amsterdam fork's rules, and anvil does not."""
     _snapshot: str
 
     @classmethod
@@ -41,7 +65,12 @@ class Fork:
         """Fork the chain at its latest block. Raises ConfigError if anvil does not start, or ChainError."""
         from hourglass.chain.endpoints.http import open_rpc  # importing the client must not load aiohttp
 
+        # Endpoints keep a block's state only briefly, so the block is chosen after anvil's first installation.
+        command, prices = await anvil_command(chain_id), await _measure_prices(real)
+        usable = prices or STANDARD_PRICES
         block = int(await real.request("eth_blockNumber"), 16)
+        header = await _control(real, "eth_getBlockByNumber", hex(block), False)
+        gas_cap = min(usable.gas_cap, int(header["gasLimit"], 16)) if header else usable.gas_cap
         async with _relay(real) as url, AsyncExitStack() as stack:
             options = "--fork-url", url, "--fork-block-number", str(block), "--no-storage-caching"
             options_of_calls = (
@@ -52,17 +81,23 @@ class Fork:
             )
             # Without --accounts, anvil would give ether to its well-known accounts.
             arguments = *options, *options_of_calls, "--accounts", "0"
-            anvil = await AnvilProcess.start(await anvil_command(chain_id), *arguments, "--port", "0")
+            anvil = await AnvilProcess.start(command, *arguments, "--port", "0")
             stack.push_async_callback(anvil.stop)
-            rpc = await stack.enter_async_context(open_rpc(f"http://{anvil.address}", RPC_TIMEOUT_S))
-            yield cls(rpc, block, await _control(rpc, "evm_snapshot"))
+            opened = await stack.enter_async_context(open_rpc(f"http://{anvil.address}", RPC_TIMEOUT_S))
+            rpc = _AnvilConnection(opened, chain_id, block)
+            needs_repricing = (
+                usable.is_metered_separately and not (await read_storage_prices(rpc)).is_metered_separately
+            )
+            yield cls(rpc, block, prices, gas_cap, needs_repricing, await _control(rpc, "evm_snapshot"))
 
-    async def execute(self, sender: Address, to: Address, data: bytes, value_wei: int = 0) -> dict[str, Any]:
-        """Execute a call from any account, and return its JSON-RPC receipt. Raises RpcRefusedError if it reverts."""
+    async def execute(self, sender: Address, to: Address, data: bytes, value_wei: int = 0) -> MinedCall:
+        """Execute a call from any account. Raises RpcRefusedError if it reverts."""
         call = {"from": str(sender), "to": str(to), "data": "0x" + data.hex(), "value": hex(value_wei)}
         call |= {"gas": hex(MAX_SIMULATION_GAS)}
         rpc = self.rpc
         await rpc.request("eth_call", call, "latest")  # a receipt would not contain the revert reason
+        prices = self.prices or STANDARD_PRICES
+        changes = await self._trace(call) if prices.is_metered_separately else None
         # The account that executes a Safe's transaction pays the gas, so the Safe's balance must not.
         await rpc.request("anvil_setNextBlockBaseFeePerGas", "0x0")
         await rpc.request("evm_setBlockGasLimit", hex(MAX_SIMULATION_GAS))  # `rewind` resets the limit
@@ -73,7 +108,32 @@ class Fork:
             raise ChainError(Reason.TRANSACTION_FAILED, "The local fork did not mine the simulated call.")
         if not int(receipt["status"], 16):
             raise RpcRefusedError({"code": 3, "message": "execution reverted"})
-        return receipt
+        gas = int(receipt["gasUsed"], 16)
+        if changes is None:
+            return MinedCall(receipt, gas)
+        if self._needs_repricing:
+            gas = changes.reprice(gas, len(data), prices)
+        return MinedCall(receipt, gas, changes.storage_gas(prices))
+
+    async def _trace(self, call: dict[str, str]) -> StateChanges:
+        options = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
+        trace = await _control(self.rpc, "debug_traceCall", call, "latest", options)
+        if "post" not in trace:
+            raise invalid_config_error(
+                "This anvil cannot trace storage writes, which this chain's gas depends on. Update Foundry."
+            )
+        return StateChanges.from_trace(trace, call["from"])
+
+    async def read_slot(self, account: Address, slot: bytes) -> bytes:
+        """Return the value of a storage slot. Raises ChainError."""
+        value = await _control(self.rpc, "eth_getStorageAt", str(account), "0x" + slot.hex(), "latest")
+        return int(value, 16).to_bytes(WORD_BYTES, "big")
+
+    async def clear_slot(self, account: Address, slot: bytes) -> None:
+        """Set a storage slot to zero. Raises ChainError."""
+        await _control(
+            self.rpc, "anvil_setStorageAt", str(account), "0x" + slot.hex(), "0x" + "00" * WORD_BYTES
+        )
 
     async def rewind(self, later_s: int) -> None:
         """Undo all calls, and mine an empty block `later_s` seconds after the real block. This works once."""
@@ -101,6 +161,39 @@ class Fork:
         if int(await self.rpc.request("eth_blockNumber"), 16) == self.block:
             return past
         return [*past, *await self.rpc.request(method, query | {"fromBlock": hex(self.block + 1)})]
+
+
+@dataclass(frozen=True, slots=True)
+class _AnvilConnection:
+    """A connection to anvil that explains the loss of the forked block's state."""
+
+    anvil: RpcConnection
+    chain_id: int
+    block: int
+
+    @property
+    def url(self) -> str:
+        return self.anvil.url
+
+    async def request(self, method: str, *parameters: Any) -> Any:
+        try:
+            return await self.anvil.request(method, *parameters)
+        except RpcRefusedError as error:
+            if error.data or not any(text in str(error).lower() for text in STATE_MISSING):
+                raise
+            raise ChainError(
+                Reason.ENDPOINT_REFUSED,
+                f"The endpoint of chain {self.chain_id} discarded the state of block {self.block} during the "
+                "simulation. Run the command again, which starts from a newer block. If that fails too, use a "
+                "faster endpoint or an archive node.",
+            ) from error
+
+
+async def _measure_prices(real: RpcConnection) -> StoragePrices | None:
+    try:
+        return await read_storage_prices(real)
+    except ChainError:
+        return None
 
 
 async def _control(rpc: RpcConnection, method: str, *parameters: Any) -> Any:

@@ -16,8 +16,10 @@ from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.opening import chain_id_of, connection_wrapper, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.safe import (
+    GUARD_SLOT,
     MULTI_SEND_ADDRESSES,
     SAFE,
+    USABLE_GAS_PERCENT,
     SafeCall,
     approved_signatures,
     split_into_batches,
@@ -25,7 +27,7 @@ from hourglass.chain.safe import (
 )
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ConfigError
-from hourglass.operations.safe.fork import Fork
+from hourglass.operations.safe.fork import Fork, MinedCall
 from hourglass.operations.safe.sender import ADD_TO_BATCH
 from hourglass.operations.safe_mode import simulated_chains
 from hourglass.reasons import Reason
@@ -49,7 +51,7 @@ class Batch:
     parts: int
     """The number of batches on this chain. It is 1 unless the calls exceed the limits of one transaction."""
     caveats: Sequence[str] = ()
-    """The operation's own warnings for the signers."""
+    """The warnings for the signers from the operation and from the verification."""
 
 
 @dataclass(slots=True)
@@ -61,14 +63,14 @@ class SimulatedChain:
     fork: Fork
     calls: list[SafeCall] = field(default_factory=list)
     caveats: list[str] = field(default_factory=list)
-    _events: list[tuple[str, ...]] = field(default_factory=list)
+    _logs: list[dict[str, Any]] = field(default_factory=list)
 
     async def add(self, call: SafeCall) -> str:
         """Execute a call from the Safe, and return its hash on the fork. Raises RpcRefusedError if it reverts."""
-        receipt = await self.fork.execute(self.safe, call.to, call.data, call.value_wei)
-        self.calls.append(replace(call, gas=int(receipt["gasUsed"], 16)))
-        self._events += self._events_of(receipt)
-        return str(receipt["transactionHash"])
+        mined = await self.fork.execute(self.safe, call.to, call.data, call.value_wei)
+        self.calls.append(replace(call, gas=mined.gas, storage_gas=mined.storage_gas))
+        self._logs += mined.receipt["logs"]
+        return str(mined.receipt["transactionHash"])
 
     async def verify(self) -> list[Batch]:
         """Execute the calls again, as the Safe's owners would: through `execTransaction` and MultiSend.
@@ -76,29 +78,60 @@ class SimulatedChain:
         Raises ConfigError if a batch reverts, or if it emits other events than the calls did one by one.
         """
         await self.fork.rewind(SIGNING_TIME_S)
-        parts, batches, events = split_into_batches(self.calls), [], []
+        guard = Address((await self.fork.read_slot(self.safe, GUARD_SLOT))[-len(ZERO_ADDRESS) :])
+        parts, batches, logs = split_into_batches(self.calls, self.fork.gas_cap), [], []
         for number, calls in enumerate(parts, 1):
             try:
-                receipt = await self._execute_as_owners(calls)
+                mined = await self._execute_despite_guard(calls, guard)
             except RpcRefusedError as error:
                 raise ConfigError(
                     Reason.CALL_REFUSED,
                     f"On chain {self.chain_id}, the calls succeed one by one, but {self.safe} cannot execute them "
-                    f"as one transaction: {error}. Check the Safe's transaction guard. No file was written.",
+                    f"as one transaction: {error}. No file was written.",
                 ) from error
-            events += self._events_of(receipt)
-            gas = int(receipt["gasUsed"], 16)
+            logs += mined.receipt["logs"]
+            caveats = [*self.caveats, *self._gas_caveats(mined.gas)]
             batches.append(
-                Batch(self.chain_id, calls, gas, self.fork.block, number, len(parts), self.caveats)
+                Batch(self.chain_id, calls, mined.gas, self.fork.block, number, len(parts), caveats)
             )
-        if events != self._events:
+        if _events_of(logs, (self.safe, guard)) != _events_of(self._logs, (self.safe, guard)):
             raise invalid_config_error(
                 f"On chain {self.chain_id}, the calls have other effects as one transaction of {self.safe} than "
                 "one by one, so no file was written. Run the command with a key instead."
             )
         return batches
 
-    async def _execute_as_owners(self, calls: Sequence[SafeCall]) -> dict[str, Any]:
+    async def _execute_despite_guard(self, calls: Sequence[SafeCall], guard: Address) -> MinedCall:
+        """Execute a batch, without the Safe's guard if necessary. A co-signer can approve only a batch that exists."""
+        try:
+            return await self._execute_as_owners(calls)
+        except RpcRefusedError as error:
+            if guard == ZERO_ADDRESS or not error.is_revert:
+                raise
+        await self.fork.clear_slot(self.safe, GUARD_SLOT)
+        mined = await self._execute_as_owners(calls)
+        self.caveats.append(
+            f"The Safe's transaction guard {guard} rejected the simulated transaction, so the batch was verified "
+            "without the guard and its gas. If the guard needs a co-signer, get that approval before executing. "
+            "If the guard forbids these calls, the batch reverts."
+        )
+        return mined
+
+    def _gas_caveats(self, gas: int) -> list[str]:
+        caveats = []
+        if self.fork.prices is None:
+            caveats.append(
+                "The endpoint did not measure the chain's storage prices, so the batch was sized at the prices before "
+                "the Amsterdam fork. After that fork, it can need seven times the gas."
+            )
+        if gas > self.fork.gas_cap * USABLE_GAS_PERCENT // 100:
+            caveats.append(
+                f"The batch needs about {gas:,} gas, and a wallet can estimate at most {self.fork.gas_cap:,} on this "
+                "chain. If the estimate fails, set the gas limit by hand, or deploy large contracts with a key first."
+            )
+        return caveats
+
+    async def _execute_as_owners(self, calls: Sequence[SafeCall]) -> MinedCall:
         rpc, safe = self.fork.rpc, self.safe
         fields = transaction_fields(calls, await self._multi_send() if len(calls) > 1 else ZERO_ADDRESS)
         owners = (await _view(rpc, safe, "getOwners"))[: await _view(rpc, safe, "getThreshold")]
@@ -118,10 +151,10 @@ class SimulatedChain:
             "cannot execute a batch there. Deploy Safe's contracts on that chain."
         )
 
-    def _events_of(self, receipt: dict[str, Any]) -> list[tuple[str, ...]]:
-        """Return the emitters and topics of a receipt's logs, without those of the Safe itself."""
-        logs = [log for log in receipt["logs"] if Address.parse(log["address"]) != self.safe]
-        return [(log["address"], *log["topics"]) for log in logs]
+
+def _events_of(logs: Sequence[dict[str, Any]], ignored: Sequence[Address]) -> list[tuple[str, ...]]:
+    """Return the emitters and topics of logs, except for the `ignored` emitters."""
+    return [(log["address"], *log["topics"]) for log in logs if Address.parse(log["address"]) not in ignored]
 
 
 @dataclass(slots=True)

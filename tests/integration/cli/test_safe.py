@@ -1,5 +1,6 @@
 """`--safe`: commands write batches that a real Safe executes."""
 
+import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -12,13 +13,14 @@ from shared_chain import SharedChain
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.safe import MULTI_SEND_ADDRESSES
-from hourglass.errors import ConfigError, RevertedError
+from hourglass.chain.safe import GUARD_SLOT, MULTI_SEND_ADDRESSES
+from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.operations.project.templates import write_project
+from hourglass.operations.safe.fork import Fork
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.testing.deployment import DeploymentScript
-from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.identifiers import Address, PhaseIndex
 
 SOURCE = """
 from hourglass import Context, Workflow
@@ -152,4 +154,36 @@ async def test_calls_beyond_one_transaction_are_split_into_parts(
         ["setConsumer"],
     ]
     assert "part 2 of 3" in batches[1]["caveats"][-1]
+    plain = user.folder / batches[0]["calldata file"]
+    assert plain.read_text().split("\n\n")[0].splitlines() == [
+        f"from: {user.safe.address}",
+        f"chain id: {user.safe.chain.chain_id}",
+        "part: 1 of 3",
+        *(f"warning: {caveat}" for caveat in batches[0]["caveats"]),
+    ]
+    assert json.loads((user.folder / batches[0]["file"]).read_text())["meta"]["name"] == (
+        f"Hourglass, part 1 of 3 (read 2 warnings in {plain.name}): registerWorkflow from {user.safe.address}"
+    )
     assert (await user.propose("workflow", "register", "w.py:shop"))["batches"] == []
+
+
+async def test_a_safe_whose_guard_needs_a_co_signer_gets_a_batch_with_a_warning(user: SafeUser) -> None:
+    anvil, guard = user.safe.chain, Address(b"\x99" * 20)
+    slot, value = "0x" + GUARD_SLOT.hex(), "0x" + guard.hex().rjust(64, "0")
+    await anvil.request("anvil_setStorageAt", str(user.safe.address), slot, value)
+    reverts, logs_and_accepts = "0x5f5ffd", "0x5f5fa0"
+    for code, warnings in ((reverts, 1), (logs_and_accepts, 0)):
+        await anvil.request("anvil_setCode", str(guard), code)
+        await anvil.mine()
+        (batch,) = (await user.propose("workflow", "register", "w.py:shop"))["batches"]
+        assert sum(str(guard) in caveat for caveat in batch["caveats"]) == warnings
+    await user.safe.execute_file(batch["file"])
+
+
+async def test_a_second_run_is_advised_when_the_endpoint_discards_the_forked_state(user: SafeUser) -> None:
+    async with faulty_endpoint(user.safe.chain.rpc_url) as provider:
+        config = ChainConfig(**user.settings["chain"] | {"rpc_url": provider.url})
+        async with EvmChain.connect(config) as chain, Fork.start(chain.rpc, chain.chain_id) as fork:
+            provider.refuses = "missing trie node 5a1c (path )"
+            with pytest.raises(ChainError, match=f"state of block {fork.block} .* Run the command again"):
+                await fork.execute(user.safe.address, chain.state_machine, b"")
