@@ -6,7 +6,6 @@ from enum import IntEnum
 from hourglass.avs.deployment import Site
 from hourglass.avs.steps.ownership import OWNER_ROLES
 from hourglass.chain.account_code import DELEGATION_PREFIX
-from hourglass.chain.roles import ROLES
 from hourglass.chain.safe import SAFE
 from hourglass.chain.timelock import Timelock
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
@@ -69,7 +68,7 @@ async def _control_of_timelock(site: Site, timelock: Timelock, depth: int) -> Co
     name = f"a timelock with a delay of {delay_s:,} s" if delay_s else "a timelock without a delay"
     if grants.since is None:
         return Control(Strength.UNKNOWN, f"{name}, whose proposers the endpoint's logs do not show")
-    powers, ways = {ROLES["admin"]: "admin", OWNER_ROLES["proposer"]: "proposer"}, []
+    powers, ways = {grants.admin_role: "admin", OWNER_ROLES["proposer"]: "proposer"}, []
     for role, account in grants.pairs:
         if (
             role in powers

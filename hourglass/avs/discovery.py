@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain
 from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.log_cache import LogCache
 from hourglass.avs.record import Record
 from hourglass.avs.slashing_contracts import place_slashing
 from hourglass.chain.client import EvmChain
@@ -24,7 +25,9 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
 
 
 @asynccontextmanager
-async def open_deployment(config: AvsConfig, record: Record) -> AsyncIterator[AvsDeployment]:
+async def open_deployment(
+    config: AvsConfig, record: Record, cache: LogCache | None = None
+) -> AsyncIterator[AvsDeployment]:
     """Connect to every chain in the file, and find the AVS's contracts. Raises ChainError or ConfigError."""
     machine, chains = load_contract(MACHINE), {}
     async with AsyncExitStack() as stack:
@@ -32,11 +35,15 @@ async def open_deployment(config: AvsConfig, record: Record) -> AsyncIterator[Av
             rpc, chain_id = await open_endpoints(entry, stack, monotonic=True), ChainId(entry.chain_id)
             await ContractCalls(rpc, chain_id, ZERO_ADDRESS, machine).check_chain_id()
             chains[entry.chain_id] = EvmChain(rpc, chain_id, ZERO_ADDRESS, machine)
-        yield await find_deployment(config, record, chains)
+        yield await find_deployment(config, record, chains, cache=cache)
 
 
 async def find_deployment(
-    config: AvsConfig, record: Record, chains: Mapping[int, EvmChain], salt: bytes = SALT
+    config: AvsConfig,
+    record: Record,
+    chains: Mapping[int, EvmChain],
+    salt: bytes = SALT,
+    cache: LogCache | None = None,
 ) -> AvsDeployment:
     """Find the AVS's contracts on open connections. Another `salt` gives a separate copy of every contract.
 
@@ -44,6 +51,7 @@ async def find_deployment(
     """
     sites = {entry.chain_id: _site(config, entry, record, chains, salt) for entry in config.all_chains}
     for site in sites.values():
+        site.history.cache = cache
         # The delay starts at zero, so that the owner's first batch can configure the AVS and then set the delay.
         owners = [str(site.owner)]
         named = keccak(salt + config.name.encode())

@@ -1,17 +1,21 @@
 """Searches logs for state that contracts cannot list, such as role holders and admitted operators."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
+from hourglass.avs.log_cache import LogCache, Search, Topics
+from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block, require_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import ChainLog
-from hourglass.chain.roles import ROLES
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber
+from hourglass.chain.roles import current_holders, granted_pairs
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError
+from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
 
 REORG_MARGIN_BLOCKS = 64
-Topics = tuple[bytes, ...]
+ROLE_GRANTED = keccak(b"RoleGranted(bytes32,address,address)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,39 +26,119 @@ class Grants:
     """The (role, account) pairs, oldest first. They include revoked roles."""
     since: int | None
     """A block at or before the timelock's creation. None if the endpoint's logs are incomplete."""
+    admin_role: bytes | None = None
+    """The role that grants the other roles. None if the timelock is not deployed."""
 
 
 @dataclass(slots=True)
 class History:
-    """One chain's logs. Old blocks are searched only once, because `apply` plans again after each turn."""
+    """One chain's logs. Old blocks are searched only once: in one run, or with a cache in all runs."""
 
     chain: EvmChain
-    _settled: dict[tuple[int, Address, Topics], tuple[int, list[ChainLog]]] = field(default_factory=dict)
-    """Each search's first unsettled block, and the logs before that block."""
+    cache: LogCache | None = None
+    _searches: dict[tuple[Address, Topics], Search] = field(default_factory=dict)
 
     async def logs_since(self, first: int, emitter: Address, topics: Topics) -> list[ChainLog]:
         """Return a contract's matching logs from a block on. Raises ChainError."""
-        head, search = (await self.chain.head()).number, (first, emitter, topics)
-        start, logs = self._settled.get(search, (first, []))
-        if start < (recent := head - REORG_MARGIN_BLOCKS):
-            start, logs = recent, logs + await self._read(start, recent - 1, emitter, topics)
-            self._settled[search] = start, logs
-        return logs + await self._read(start, head, emitter, topics)
+        return await self._search(first, emitter, topics, None)
+
+    async def role_holders(self, state_machine: Address) -> list[tuple[bytes, Address]]:
+        """Return the state machine's current (role, account) pairs. Raises ChainError."""
+        chain = self.chain.for_state_machine(state_machine)
+        logs = await self.logs_since(await chain.start_block(), state_machine, (ROLE_GRANTED,))
+        return await current_holders(chain, logs)
+
+    async def timelock_logs(self, first: int, timelock: Address) -> list[ChainLog]:
+        """Return a timelock's logs from a block on. Raises ChainError.
+
+        Logs that left no trace in the timelock's storage may be missing, such as those of a cancelled operation.
+        """
+        return await self._search(first, timelock, (), await self._admin_role(timelock))
 
     async def timelock_grants(self, timelock: Address, likely_first: int | None) -> Grants:
         """Search from `likely_first`, and the whole chain if the timelock is older. Raises ChainError."""
-        topics = (load_contract("TimelockController").event_topic("RoleGranted"),)
+        admin_role = await self._admin_role(timelock)
         for first in dict.fromkeys((likely_first or 0, 0)):
-            logs = await self.logs_since(first, timelock, topics)
-            pairs = tuple(
-                dict.fromkeys((log.topics[1], Address(log.topics[2][-ADDRESS_BYTES:])) for log in logs)
-            )
-            # The constructor makes the timelock its own admin. A search that finds this event has missed no other.
-            if (ROLES["admin"], timelock) in pairs:
-                return Grants(pairs, first)
-        return Grants(pairs, None)
+            logs = await self._search(first, timelock, (), admin_role)
+            if _shows_creation(logs, timelock, admin_role):
+                return Grants(_grants(logs), first, admin_role)
+        return Grants(_grants(logs), None, admin_role)
+
+    async def _admin_role(self, timelock: Address) -> bytes | None:
+        """Return zero for OpenZeppelin 5, `TIMELOCK_ADMIN_ROLE` for version 4, and None for other contracts."""
+        role: bytes | None = await self.chain.view_or_none(
+            load_contract("TimelockController"), timelock, "getRoleAdmin", keccak(b"PROPOSER_ROLE")
+        )
+        return role
+
+    async def _search(
+        self, first: int, emitter: Address, topics: Topics, admin_role: bytes | None
+    ) -> list[ChainLog]:
+        """Extend the known search to the blocks from `first` to the head. Only a timelock has an `admin_role`."""
+        head, root = await self.chain.head(), None
+        # One request searches a young chain, such as a local one.
+        cache = self.cache if head.number > MAX_RANGE else None
+        settled = head.number - REORG_MARGIN_BLOCKS
+        if cache is not None:
+            if admin_role is not None:
+                root, head = await self._storage_root(emitter), await self.chain.head()
+            settled = await estimate_span_start_block(self.chain, head, SETTLED_SPAN)
+        start = max(0, min(first, settled + 1))
+        known = await self._known_search(emitter, topics, cache) or Search(start, start - 1)
+        logs = [
+            ChainLog(BlockNumber(block), emitter, words, data, TxHash(tx_hash), index)
+            for block, words, data, tx_hash, index in known.logs
+        ]
+        if root is not None and root == known.storage_root and settled - known.last > MAX_RANGE:
+            # A timelock's storage holds all its roles and operations, so the blocks in between added none.
+            known = replace(known, last=settled)
+        else:
+            logs = [log for log in logs if log.block <= known.last]
+        last = max(known.last, settled)
+        # The hash is read before the logs, so that a reorg during the search invalidates the result.
+        last_hash = None if cache is None else (await require_block(self.chain, last)).hash
+        if first < known.first:
+            if not _shows_creation(logs, emitter, admin_role):
+                logs = await self._read(first, known.first - 1, emitter, topics) + logs
+            known = replace(known, first=first)
+        logs += await self._read(known.last + 1, head.number, emitter, topics)
+        if root is not None and root != await self._storage_root(emitter):
+            root = None
+        stored = tuple((log.block, log.topics, log.data, bytes(log.tx_hash), log.log_index) for log in logs)
+        search = self._searches[emitter, topics] = Search(known.first, last, last_hash, stored, root)
+        if cache is not None:
+            cache.save(self.chain, emitter, topics, search)
+        return [log for log in logs if log.block >= first]
+
+    async def _known_search(self, emitter: Address, topics: Topics, cache: LogCache | None) -> Search | None:
+        """Return this run's search or else a stored search, unless a reorg has replaced its last block."""
+        own = self._searches.get((emitter, topics))
+        if cache is None or (search := own or cache.load(self.chain, emitter, topics)) is None:
+            return own
+        block = await self.chain.block(BlockNumber(search.last))
+        if block is None or block.hash != search.last_hash:
+            return None
+        if own is None:
+            cache.report_use()
+        return search
+
+    async def _storage_root(self, contract: Address) -> bytes | None:
+        try:
+            # Some endpoints lack the method, which must not count against their health.
+            return await self.chain.isolated().storage_root(contract)
+        except ChainError:
+            return None
 
     async def _read(self, first: int, last: int, emitter: Address, topics: Topics) -> list[ChainLog]:
         read = partial(self.chain.logs_matching, emitter, topics)
         ranges = read_in_ranges(read, BlockNumber(first), BlockNumber(last), size=sparse_search_range_size())
         return [log async for _, logs in ranges for log in logs]
+
+
+def _grants(logs: list[ChainLog]) -> tuple[tuple[bytes, Address], ...]:
+    return granted_pairs(log for log in logs if log.topics[:1] == (ROLE_GRANTED,))
+
+
+def _shows_creation(logs: list[ChainLog], timelock: Address, admin_role: bytes | None) -> bool:
+    """Return True if the logs include the constructor's, which makes a timelock its own admin."""
+    return admin_role is not None and (admin_role, timelock) in _grants(logs)

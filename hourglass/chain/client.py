@@ -68,6 +68,7 @@ class EvmChain:
             calls.is_contract_approval_valid,
         )
         self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.read_storage_slot
+        self.storage_root = calls.storage_root
 
         state = StateReader(calls, self.eigenlayer)
         self.workflow, self.latest_workflow = state.workflow, state.latest_workflow

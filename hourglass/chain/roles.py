@@ -1,5 +1,7 @@
 """The state machine's roles, and the accounts that hold them."""
 
+from collections.abc import Iterable
+
 from hourglass.chain.catalogue import find_role
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
@@ -34,8 +36,17 @@ async def role_holders(chain: EvmChain, role: bytes | None = None) -> list[tuple
     logs = await logs_since_start(
         chain, chain.state_machine, (chain.machine.event_topic("RoleGranted"), role)
     )
-    granted = dict.fromkeys((log.topics[1], Address(log.topics[2][-ADDRESS_BYTES:])) for log in logs)
-    return [pair for pair in granted if await has_role(chain, *pair)]
+    return await current_holders(chain, logs)
+
+
+def granted_pairs(grants: Iterable[ChainLog]) -> tuple[tuple[bytes, Address], ...]:
+    """Return the distinct (role, account) pairs of `RoleGranted` logs, oldest first."""
+    return tuple(dict.fromkeys((log.topics[1], Address(log.topics[2][-ADDRESS_BYTES:])) for log in grants))
+
+
+async def current_holders(chain: EvmChain, grants: Iterable[ChainLog]) -> list[tuple[bytes, Address]]:
+    """Return the pairs of the state machine's `RoleGranted` logs that are not revoked. Raises ChainError."""
+    return [pair for pair in granted_pairs(grants) if await has_role(chain, *pair)]
 
 
 async def logs_since_start(

@@ -28,6 +28,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, Digest
 from hourglass.workflow.trigger_conditions import MultiSig
 
 T = TypeVar("T")
+EMPTY_TRIE_ROOT = bytes.fromhex("56e81f171bcc55a6ff8345e692c0f86e5b48e01b996cadc001622fb5e363b421")
 
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})
 """The state machine's errors for unknown IDs. They are treated as "not found" and not as failures."""
@@ -125,6 +126,13 @@ class ContractCalls:
         return await self.request_decoded(
             parse_hex_bytes, "eth_getStorageAt", str(account), hex(slot), block_hash_param(block)
         )
+
+    async def storage_root(self, account: Address) -> bytes | None:
+        """Return the root of a contract's storage trie (EIP-1186), or None if it is empty or the chain has none."""
+        root = await self.request_decoded(
+            lambda proof: parse_hex_bytes(proof["storageHash"]), "eth_getProof", str(account), [], "latest"
+        )
+        return root if any(root) and root != EMPTY_TRIE_ROOT else None
 
     async def code(self, address: Address) -> bytes:
         """Return the runtime code at an address, which is empty if there is no contract."""

@@ -1,4 +1,4 @@
-"""Locates the folder for downloads that commands keep between runs."""
+"""Locates the folder for the downloads and log searches that commands keep between runs."""
 
 import os
 import sys

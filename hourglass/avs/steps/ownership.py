@@ -8,7 +8,7 @@ from hourglass.avs.changes import Findings, Note, Target
 from hourglass.avs.deployment import PERMISSIONS, TIMELOCK, AvsDeployment, Site
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.chain.codec import load_contract
-from hourglass.chain.roles import ROLES, role_holders
+from hourglass.chain.roles import ROLES
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -25,7 +25,7 @@ async def assign_roles(deployment: AvsDeployment) -> Findings:
     config, site, machine = deployment.config, deployment.source, state_machine(deployment)
     held = [(role, site.timelock) for role in ROLES.values()]
     if await site.chain.has_code(machine.address):
-        held = await role_holders(site.chain.for_state_machine(machine.address))
+        held = await site.history.role_holders(machine.address)
     admin = ROLES["admin"]
     if (admin, site.timelock) not in held:
         former = next((account for role, account in held if role == admin), None)

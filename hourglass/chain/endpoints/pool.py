@@ -160,6 +160,12 @@ class EndpointPool:
                 return await self._quorum_read_at_head(
                     partial(_pin_simulation_to_block, simulation), comparable_simulation
                 )
+            case "eth_getProof", (account, [], "latest") if self.quorum > 1:
+                # Callers use only the storage root, and clients format the other fields differently.
+                return await self._quorum_read_at_head(
+                    partial(_pin_read_to_block, method, (account, [])),
+                    lambda proof: {"storageHash": proof["storageHash"]},
+                )
             case "eth_getTransactionReceipt", _ if self.quorum > 1:
                 return await self._quorum_read_or_none((method, *parameters), comparable_receipt)
             case "eth_getBlockByNumber", (str(number), _) if self.quorum > 1 and number.startswith("0x"):

@@ -1,8 +1,10 @@
 """Reads the current state of operator sets from the certificate verifier, for checks before an execution."""
 
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.port import ChainLog
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.tables.roots import root_is_disabled
 from hourglass.errors import ChainError, RevertedError
@@ -56,21 +58,21 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
 
 
 async def read_earlier_tables(
-    chain: "EvmChain", operator_set: OperatorSetId
+    chain: "EvmChain",
+    operator_set: OperatorSetId,
+    logs_since: Callable[[int, Address, tuple[bytes, ...]], Awaitable[list[ChainLog]]],
 ) -> dict[ReferenceTimestamp, "AnyTable | None"]:
     """Return the tables before the latest that the verifier still accepts. One that cannot be rebuilt is None.
 
     Only tables since the state machine's deployment are found. Raises ChainError.
     """
-    from hourglass.chain.roles import logs_since_start
-
     verifier, newest, is_ecdsa = await latest_table_info(chain, operator_set)
     if not newest:
         return {}
     contract = load_contract("EcdsaOperatorTable" if is_ecdsa else "OperatorTable")
     (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
     oldest = (await chain.head()).timestamp - staleness_s if staleness_s else 0
-    logs = await logs_since_start(chain, verifier, (contract.event_topic("TableUpdated"),))
+    logs = await logs_since(await chain.start_block(), verifier, (contract.event_topic("TableUpdated"),))
     events = filter(None, (contract.event(list(log.topics), log.data) for log in logs))
     timestamps = [
         fields["referenceTimestamp"]

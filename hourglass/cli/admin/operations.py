@@ -1,12 +1,14 @@
 """`hourglass admin operations`, `execute` and `cancel`: the operations that wait in a timelock."""
 
+from collections.abc import AsyncIterator
 from typing import Annotated
 
 import typer
 
+from hourglass.avs.history import History
+from hourglass.avs.log_cache import LogCache
 from hourglass.chain.block_time import first_block_since
 from hourglass.chain.call_descriptions import describe_call
-from hourglass.chain.roles import role_holders
 from hourglass.chain.timelock import DONE, Operation, Timelock
 from hourglass.cli.admin.every_chain import Site, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
@@ -14,10 +16,11 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import WORD_BYTES, ChainTime
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime
 
 ChainOption = Annotated[
     int | None,
@@ -50,7 +53,7 @@ async def operations(
 ) -> None:
     """List the timelock's operations that are waiting or ready, whoever scheduled them."""
     site = await Site.connect(context, chain)
-    now = (await site.chain.head()).timestamp
+    now, history = (await site.chain.head()).timestamp, History(site.chain, LogCache.of_user(print_note))
     rows = [
         {
             "operation": "0x" + operation.id.hex(),
@@ -59,8 +62,8 @@ async def operations(
             "ready at": format_timestamp(operation.ready_at),
             "calls": _describe(contract, operation),
         }
-        for contract in await _timelocks(site, timelock)
-        for operation in await _open_operations(contract, since)
+        async for contract in _timelocks(site, timelock, history)
+        for operation in await _open_operations(contract, since, history)
     ]
     print_rows(output, "" if rows else f"No operation is open within --since {since}.", rows)
 
@@ -71,24 +74,37 @@ async def execute(
     chain: ChainOption = None,
     timelock: TimelockOption = None,
     since: SinceOption = "30d",
+    salt: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HEX",
+            help="The operation's salt, if the timelock is older than OpenZeppelin 4.9 and logs none.",
+        ),
+    ] = None,
     yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
     """Execute a timelock operation whose delay has passed."""
+    given_salt = None if salt is None else _parse_word(salt, "--salt", "a salt")
     site = await Site.connect(context, chain)
     contract, operation_id = await _timelock_with(site, timelock, operation)
-    found = next((each for each in await _open_operations(contract, since) if each.id == operation_id), None)
-    if found is None:
+    ready_at, now = await contract.read_one("getTimestamp", operation_id), (await site.chain.head()).timestamp
+    if ready_at > now:
+        raise invalid_config_error(f"Operation {operation} is not ready until {format_timestamp(ready_at)}.")
+    search = contract.find_operation(operation_id, ready_at, await _earliest(contract, since, now))
+    if (logged := await await_with_progress("Reading the operation", search)) is None:
         raise invalid_config_error(
             f"Operation {operation} is older than --since {since}: pass an earlier time."
         )
-    if found.ready_at > (await site.chain.head()).timestamp:
+    if (found := contract.with_salt(logged, given_salt)) is None:
+        problem = "the timelock's logs do not show it" if salt is None else f"--salt {salt} gives another ID"
         raise invalid_config_error(
-            f"Operation {operation} is not ready until {format_timestamp(found.ready_at)}."
+            f"The salt of operation {operation} is unknown: {problem}. Pass --salt with the `salt` argument of "
+            "the transaction that scheduled the operation."
         )
     calls = _describe(contract, found)
     require_consent(f"Execute {calls}?", yes)
-    receipt = await payer_on(site).send(await contract.build_execute_call(found), "Executing the operation")
+    receipt = await payer_on(site).send(contract.build_execute_call(found), "Executing the operation")
     show_record(output, {"executed": operation, "calls": calls, "gas used": receipt.gas_used})
 
 
@@ -108,33 +124,47 @@ async def cancel(
     show_record(output, {"cancelled": operation, "gas used": receipt.gas_used})
 
 
-async def _timelocks(site: Site, given: str | None) -> list[Timelock]:
-    if given is not None:
-        accounts = [parse_address_argument(given)]
-    else:
-        guard = await site.guard()
-        accounts = [] if guard is None else [await guard.read_one("owner")]
-        if site.is_source:
-            holders = await await_with_progress("Reading the roles", role_holders(site.chain))
-            accounts += [account for _, account in holders]
-    found = [await Timelock.find(site.chain, account) for account in dict.fromkeys(accounts)]
-    if not any(found):
+async def _timelocks(site: Site, given: str | None, history: History) -> AsyncIterator[Timelock]:
+    """Yield the given timelock, or else the chain's timelocks. Raises ConfigError if there is none."""
+    found: set[Address] = set()
+    async for account in _candidates(site, given, history):
+        if account not in found and (timelock := await Timelock.find(site.chain, account)):
+            found.add(account)
+            yield timelock
+    if not found:
         raise invalid_config_error(
             f"{given} is not a timelock on chain {site.chain.chain_id}."
             if given
             else f"No timelock owns the guard or has a role on chain {site.chain.chain_id}. Pass --timelock."
         )
-    return [timelock for timelock in found if timelock is not None]
+
+
+async def _candidates(site: Site, given: str | None, history: History) -> AsyncIterator[Address]:
+    """Yield the accounts that may be timelocks. The guard's owner comes first, because it takes no log search."""
+    if given is not None:
+        yield parse_address_argument(given)
+        return
+    if (guard := await site.guard()) is not None:
+        yield await guard.read_one("owner")
+    if site.is_source:
+        holders = await await_with_progress(
+            "Reading the roles", history.role_holders(site.chain.state_machine)
+        )
+        for account in dict.fromkeys(account for _, account in holders):
+            yield account
+
+
+def _parse_word(text: str, name: str, kind: str) -> bytes:
+    if len(word := parse_hex_option(text, name)) != WORD_BYTES:
+        raise invalid_config_error(f"{text!r} is not {kind}: expected 0x and 64 hexadecimal digits.")
+    return word
 
 
 async def _timelock_with(site: Site, given: str | None, operation: str) -> tuple[Timelock, bytes]:
     """Return the timelock in which an operation is open, and the operation's ID. Raises ConfigError."""
-    operation_id = parse_hex_option(operation, "OPERATION")
-    if len(operation_id) != WORD_BYTES:
-        raise invalid_config_error(
-            f"{operation!r} is not an operation ID: expected 0x and 64 hexadecimal digits."
-        )
-    for timelock in await _timelocks(site, given):
+    operation_id = _parse_word(operation, "OPERATION", "an operation ID")
+    # With --safe, the chain is a simulation, whose logs must not be cached.
+    async for timelock in _timelocks(site, given, History(site.chain)):
         if await timelock.read_one("getTimestamp", operation_id) > DONE:
             return timelock, operation_id
     raise invalid_config_error(
@@ -142,11 +172,16 @@ async def _timelock_with(site: Site, given: str | None, operation: str) -> tuple
     )
 
 
-async def _open_operations(timelock: Timelock, since: str) -> list[Operation]:
+async def _earliest(timelock: Timelock, since: str, now: ChainTime) -> int:
+    """Return the time at which an operation was scheduled whose minimum delay ended at `since`."""
+    return max(0, parse_since(since, now) - await timelock.delay_s())
+
+
+async def _open_operations(timelock: Timelock, since: str, history: History) -> list[Operation]:
     head = await timelock.chain.head()
-    earliest = ChainTime(max(0, parse_since(since, head.timestamp) - await timelock.delay_s()))
-    first = await first_block_since(timelock.chain, head, earliest)
-    return await await_with_progress("Reading the operations", timelock.open_operations(first, head.number))
+    first = await first_block_since(timelock.chain, head, await _earliest(timelock, since, head.timestamp))
+    logs = await await_with_progress("Reading the operations", history.timelock_logs(first, timelock.address))
+    return await timelock.open_operations(logs)
 
 
 def _describe(timelock: Timelock, operation: Operation) -> str:

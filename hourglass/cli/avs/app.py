@@ -7,6 +7,7 @@ import typer
 
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment
 from hourglass.avs.discovery import open_deployment
+from hourglass.avs.log_cache import LogCache
 from hourglass.cli.avs.check import check
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.avs.init import init
@@ -17,6 +18,7 @@ from hourglass.cli.common.arguments import KeyPassword
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.output import Format, Output, print_wrapped, show_record
 from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
 
 if TYPE_CHECKING:
     from hourglass.avs.steps import Plan
@@ -30,7 +32,7 @@ async def plan(file: AvsFile = DEFAULT_AVS_FILE, output: Output = Format.table) 
     """Show the difference between the AVS file and the chains, with its cost. Sends nothing, and needs no key."""
     from hourglass.cli.avs.plan_view import print_plan, review_plan
 
-    async with open_deployment(*load_avs(file)) as deployment:
+    async with open_deployment(*load_avs(file), LogCache.of_user(print_note)) as deployment:
         _, fields = await await_with_progress("Reading the chains", review_plan(deployment))
     if output is Format.json:
         show_record(output, fields)
@@ -78,7 +80,7 @@ async def apply(
     account = load_account(key_config) if key_config else None
     network_file = network_file or file.with_name("network.yaml")
     invitation = invitation or file.with_name("invitation.yaml")
-    async with open_deployment(config, record) as deployment:
+    async with open_deployment(config, record, LogCache.of_user(print_note)) as deployment:
         outputs.read_bus_certificate(config)
         outputs.read_network_settings(network_file, deployment)
         applier = Applier(deployment, file, account)

@@ -6,11 +6,13 @@ import typer
 from pydantic import TypeAdapter, ValidationError
 
 from hourglass.avs.discovery import open_deployment
+from hourglass.avs.log_cache import LogCache
 from hourglass.avs.values import Amount
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.doctor.results import Grade
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -48,7 +50,7 @@ async def check(
     from hourglass.cli.doctor.app import report
 
     value = None if value_at_risk is None else _parse_amount(value_at_risk)
-    async with open_deployment(*load_avs(file)) as deployment:
+    async with open_deployment(*load_avs(file), LogCache.of_user(print_note)) as deployment:
         findings = await run_checks(deployment, value, check_timeout)
     if report(findings, output, SUMMARIES) is not Grade.A and strict:
         raise typer.Exit(Exit.FAILED)

@@ -8,7 +8,7 @@ from hourglass.avs.control import Control, Strength, find_control
 from hourglass.avs.deployment import PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
 from hourglass.avs.exposure import read_exposures
 from hourglass.chain.codec import load_contract
-from hourglass.chain.roles import role_holders, role_name
+from hourglass.chain.roles import role_name
 from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
 from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import decode
@@ -33,7 +33,7 @@ class Holder:
 async def check_contract_roles(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
     """Grade the holders of the state machine's roles, and each guard's owner and guardian."""
     source = deployment.source
-    held = await role_holders(source.chain.for_state_machine(source.addresses["state_machine"]))
+    held = await source.history.role_holders(source.addresses["state_machine"])
     holders = [Holder(source, role_name(role), account) for role, account in held]
     if not any(holder.role == "admin" for holder in holders):
         yield unclear("The endpoint's logs show no admin of the state machine, so they may be incomplete.")

@@ -7,13 +7,13 @@ from fractions import Fraction
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
 from hourglass.avs.exposure import read_exposures
+from hourglass.avs.history import History
 from hourglass.avs.slasher import WAD
 from hourglass.avs.values import format_shares
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.roles import logs_since_start
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables
 from hourglass.cli.avs.slashing_checks import describe_tolerances, find_free_forgery, find_obstacle
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
@@ -60,6 +60,10 @@ class StakeChecks:
         return OperatorSetId(self.deployment.avs, self.entry.id)
 
     @property
+    def _history(self) -> History:
+        return self.deployment.source.history
+
+    @property
     def destinations(self) -> list[Site]:
         """The destination chains that accept this set."""
         chains = self.deployment.config.chains
@@ -72,7 +76,7 @@ class StakeChecks:
         if self._uses is None:
             uses = [
                 Use(f"workflow {workflow.definition.name}", phase.consensus_threshold, phase.required_stake)
-                for workflow in await read_latest_workflows(self.source)
+                for workflow in await read_latest_workflows(self.source, self._history)
                 for index, phase in enumerate(workflow.definition.phases)
                 if phase.consensus_threshold and workflow.operator_set(PhaseIndex(index)) == self.key
             ]
@@ -149,7 +153,7 @@ class StakeChecks:
         )
         # The weaker slasher counts, because a pending one can take effect before a ruling's veto window ends.
         exposures = await read_exposures(self.deployment.slashing_scope, self.key)
-        latest, age_s = await read_latest_workflows(self.source), await self._staleness_s()
+        latest, age_s = await read_latest_workflows(self.source, self._history), await self._staleness_s()
         obstacles = [find_obstacle(exposure, strategies, age_s) for exposure in exposures]
         obstacle = next(filter(None, obstacles), None) or await find_free_forgery(
             self.deployment, self.key, latest
@@ -174,7 +178,11 @@ class StakeChecks:
         else:
             result = replace(result, seen=result.seen + remark + describe_tolerances(self.key, latest))
             # A version cannot be withdrawn, and only a consumer knows whether it still accepts one.
-            earlier = [workflow for workflow in await read_workflows(self.source) if workflow not in latest]
+            earlier = [
+                workflow
+                for workflow in await read_workflows(self.source, self._history)
+                if workflow not in latest
+            ]
             if forgery := await find_free_forgery(self.deployment, self.key, earlier, threshold):
                 result = replace(
                     result, seen=f"{result.seen} An earlier version costs less, because {forgery}."
@@ -190,7 +198,7 @@ class StakeChecks:
 
         A running phase keeps its table, and a feed accepts any table that has not expired.
         """
-        earlier = await read_earlier_tables(self.source, self.key)
+        earlier = await read_earlier_tables(self.source, self.key, self._history.logs_since)
         least = min((use.min_stake for use in await self.uses()), default=0)
         usable = [
             table for table in earlier.values() if table and sum(table.total_weights[:1]) >= max(least, 1)
@@ -280,20 +288,24 @@ async def _read_deliveries(site: Site, function: str) -> int:
     return await site.chain.view_or_none(contract, site.addresses["deliveries"], function) or 0
 
 
-async def read_latest_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:
+async def read_latest_workflows(chain: EvmChain, history: History) -> list[RegisteredWorkflow]:
     """Return the latest version of every registered workflow."""
-    latest = dict(await _read_registrations(chain))
+    latest = dict(await _read_registrations(chain, history))
     return list(filter(None, [await chain.workflow(workflow_id) for workflow_id in latest.values()]))
 
 
-async def read_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:
+async def read_workflows(chain: EvmChain, history: History) -> list[RegisteredWorkflow]:
     """Return every version of every registered workflow, oldest first."""
-    return list(filter(None, [await chain.workflow(each) for _, each in await _read_registrations(chain)]))
+    return list(
+        filter(None, [await chain.workflow(each) for _, each in await _read_registrations(chain, history)])
+    )
 
 
-async def _read_registrations(chain: EvmChain) -> list[tuple[tuple[Address, str], WorkflowId]]:
-    logs = await logs_since_start(
-        chain, chain.state_machine, (chain.machine.event_topic("WorkflowRegistered"),)
+async def _read_registrations(
+    chain: EvmChain, history: History
+) -> list[tuple[tuple[Address, str], WorkflowId]]:
+    logs = await history.logs_since(
+        await chain.start_block(), chain.state_machine, (chain.machine.event_topic("WorkflowRegistered"),)
     )
     events = filter(None, (chain.machine.event(list(log.topics), log.data) for log in logs))
     return [((fields["creator"], fields["name"]), WorkflowId(fields["workflowId"])) for _, fields in events]

@@ -37,7 +37,7 @@ async def check_confirmations(deployment: AvsDeployment, source: EvmChain) -> As
     else:
         seen = "The invitation asks for no confirmations, so agents may sign for blocks that a reorg removes."
         yield warns(seen, advice="Set `chain.confirmations`, and tell the operators.")
-    for workflow in await read_latest_workflows(source):
+    for workflow in await read_latest_workflows(source, deployment.source.history):
         definition = workflow.definition
         for finding in await check_timeouts(source, definition, confirmations):
             assert finding.phase is not None

@@ -202,6 +202,13 @@ async def test_events_that_decide_a_condition_are_what_a_quorum_saw(several) -> 
         assert await net.chain.logs_matching(emitter, (b"\x01" * 32,), head, head) == truth
 
 
+async def test_a_storage_root_is_what_a_quorum_holds(several) -> None:
+    async with several(3, quorum=2) as net:
+        truth = await net.world.chain.storage_root(net.chain.state_machine)
+        net.endpoints[0].lies = {truth.hex(): "03" * 32}
+        assert await net.chain.storage_root(net.chain.state_machine) == truth
+
+
 async def test_events_of_many_blocks_are_read_in_parts_where_a_quorum_is_given_few_at_once(several) -> None:
     async with several(3, quorum=2) as net:
         emitter = await net.world.log((b"\x01" * 32,), b"\x02" * 32)

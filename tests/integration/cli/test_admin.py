@@ -120,9 +120,12 @@ async def test_an_operation_that_another_tool_scheduled_is_executed(owned: Owned
     user, chain = owned.user, evm(owned.world)
     data = chain.machine.encode_call("grantRole", ROLES["pauser"], NEWCOMER)
     arguments = str(chain.state_machine), 0, data, bytes(32), b"\7" * 32, DELAY_S
+    root = await chain.storage_root(owned.timelock)
     await user.safe.execute(
         [(owned.timelock, 0, load_contract("TimelockController").encode_call("schedule", *arguments))]
     )
+    assert len({None, root, await chain.storage_root(owned.timelock)}) == 3
+    assert await chain.storage_root(Address.parse(NEWCOMER)) is None
     await user.safe.chain.increase_time(DELAY_S)
     (row,) = await user.ask("admin", "operations")
     await user.do("admin", "execute", row["operation"])
