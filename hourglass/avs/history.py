@@ -89,9 +89,12 @@ class History:
             ChainLog(BlockNumber(block), emitter, words, data, TxHash(tx_hash), index)
             for block, words, data, tx_hash, index in known.logs
         ]
-        if root is not None and root == known.storage_root and settled - known.last > MAX_RANGE:
-            # A timelock's storage holds all its roles and operations, so the blocks in between added none.
-            known = replace(known, last=settled)
+        skip_after, skip_until = known.last + MAX_RANGE, head.number - MAX_RANGE
+        if root is not None and root == known.storage_root and skip_after < skip_until:
+            # A timelock's storage holds all its roles and operations, so the blocks between the two reads of the root
+            # added none. Both ends are searched, because a root may come from a node that is ahead or behind.
+            logs = list(dict.fromkeys(logs + await self._read(known.last + 1, skip_after, emitter, topics)))
+            known = replace(known, last=skip_until)
         else:
             logs = [log for log in logs if log.block <= known.last]
         last = max(known.last, settled)

@@ -112,7 +112,7 @@ async def test_a_grant_of_the_other_versions_admin_role_does_not_end_the_search(
     assert (PROPOSER, OWNER) in (await user.start(chain).timelock_grants(TIMELOCK, 30_000)).pairs
 
 
-async def test_an_unchanged_timelock_takes_one_request_after_a_year_and_the_cache_is_named(
+async def test_an_unchanged_timelock_takes_two_requests_after_a_year_and_the_cache_is_named(
     user: User,
 ) -> None:
     chain = Base().launch()
@@ -121,7 +121,7 @@ async def test_an_unchanged_timelock_takes_one_request_after_a_year_and_the_cach
     for _ in range(2):
         chain.number += 365 * DAY
         assert await user.grants(chain) == at_launch
-        assert chain.requests == 1
+        assert chain.requests == 2
         assert [str(user.folder) in note for note in user.notes] == [True]
 
 
@@ -130,7 +130,7 @@ async def test_operations_are_not_searched_before_the_timelocks_creation(user: U
     await user.grants(chain)
     chain.number += DAY
     assert await user.start(chain).timelock_logs(chain.number - 32 * DAY, TIMELOCK) == chain.logs
-    assert chain.requests == 1
+    assert chain.requests == 2
 
 
 @pytest.mark.parametrize("has_proofs", [True, False])
@@ -152,6 +152,14 @@ async def test_a_reorg_does_not_hide_a_grant(user: User, depth: int, fork: bytes
     await user.grants(chain)
     chain.emit(ROLE_GRANTED, PROPOSER, NEWCOMER, block=chain.number - depth)
     chain.fork, chain.number = fork, chain.number + 50_000
+    assert (PROPOSER, NEWCOMER) in (await user.grants(chain)).pairs
+
+
+async def test_a_root_from_a_node_that_is_ahead_does_not_hide_a_grant(user: User) -> None:
+    chain = Base().launch()
+    chain.emit(ROLE_GRANTED, PROPOSER, NEWCOMER, block=chain.number + 3)
+    await user.grants(chain)
+    chain.number += DAY
     assert (PROPOSER, NEWCOMER) in (await user.grants(chain)).pairs
 
 
