@@ -32,7 +32,7 @@ FIGURE = "measured"
 
 
 GROUPS = (
-    ("test_upgrade", "test_performer_container", "test_sandbox_in_image"),
+    ("test_upgrade", "test_performer_container", "test_sandbox_in_image", "test_several_services"),
     ("test_releases", "test_hosts"),
     ("test_bus_outages", "test_compose", "test_links"),
 )
