@@ -7,6 +7,8 @@ from pathlib import Path
 from typing import Annotated, Any, ClassVar
 
 import typer
+from typer._click.core import ParameterSource
+from typer._click.globals import get_current_context
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.invitation import Invitation
@@ -68,11 +70,9 @@ async def join(
         ),
     ] = None,
     allocation_delay: Annotated[
-        int | None,
-        typer.Option(
-            min=0, max=2**24, help="For a new operator: blocks until an allocation takes effect. Default: 0."
-        ),
-    ] = None,
+        int,
+        typer.Option(min=0, max=2**24, help="For a new operator: blocks until an allocation takes effect."),
+    ] = 0,
     metadata_uri: Annotated[str, typer.Option(help="For a new operator: the URL of its description.")] = "",
     admin: Annotated[
         str | None,
@@ -92,10 +92,11 @@ async def join(
     from hourglass.cli.avs.join_run import JoinRun
     from hourglass.cli.avs.operator_folder import Given, OperatorFolder
 
+    has_delay = get_current_context().get_parameter_source("allocation_delay") is not ParameterSource.DEFAULT
     choices = Choices(
         _parse_share(allocate),
         frozenset(map(parse_address_argument, strategies or ())),
-        allocation_delay,
+        allocation_delay if has_delay else None,
         metadata_uri,
         parse_address_argument(admin) if admin else None,
     )
