@@ -11,7 +11,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import DefinitionError
 from hourglass.settings.types import ChecksummedAddress
-from hourglass.workflow.identifiers import ZERO_ADDRESS
+from hourglass.workflow.identifiers import ZERO_ADDRESS, strip_chain_prefix
 from hourglass.workflow.phase_arguments import parse_threshold
 
 UNITS = {"wei": 1, "gwei": 10**9, "ether": 10**18}
@@ -38,6 +38,11 @@ def _parse_threshold(value: str | int) -> int:
         return parse_threshold(value, "threshold")
     except DefinitionError:
         raise ValueError('expected a percentage such as "66.67%", or basis points such as 6667') from None
+
+
+def _accept_prefix(value: object) -> object:
+    """Drop a chain prefix. One address may serve on several chains, and `plan` looks for it on each."""
+    return strip_chain_prefix(value) if isinstance(value, str) else value
 
 
 def _reject_zero(address: str) -> str:
@@ -68,7 +73,7 @@ def _check_bus_url(value: str) -> str:
 _NUMBER_OR_TEXT = WithJsonSchema({"type": ["integer", "string"]})
 Amount = Annotated[int, Field(ge=0), BeforeValidator(_parse_amount), _NUMBER_OR_TEXT]
 Threshold = Annotated[int, Field(gt=0, le=10_000), BeforeValidator(_parse_threshold), _NUMBER_OR_TEXT]
-NonZeroAddress = Annotated[ChecksummedAddress, AfterValidator(_reject_zero)]
+NonZeroAddress = Annotated[ChecksummedAddress, BeforeValidator(_accept_prefix), AfterValidator(_reject_zero)]
 AddressList = Annotated[tuple[NonZeroAddress, ...], AfterValidator(_reject_duplicates)]
 BusUrl = Annotated[str, AfterValidator(_check_bus_url)]
 Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,62}$")]

@@ -45,6 +45,10 @@ Digest = NewType("Digest", bytes)
 TxHash = NewType("TxHash", bytes)
 
 
+class ChainPrefixError(ValueError):
+    """An address starts with a chain's short name, and the reader cannot verify the chain."""
+
+
 class ChecksumError(ValueError):
     """A mixed-case address has an invalid EIP-55 checksum, which indicates a typo."""
 
@@ -80,6 +84,10 @@ class Address(bytes):
         if isinstance(text, cls):
             return text
         if not isinstance(text, str) or not text.startswith(("0x", "0X")):
+            if isinstance(text, str) and strip_chain_prefix(text) != text:
+                raise ChainPrefixError(
+                    "the address has a chain prefix: make sure that it exists on this chain, and remove the prefix"
+                )
             raise ValueError(f"an address must start with 0x, got {text!r}")
         return _address_from_hex(text[2:])
 
@@ -111,6 +119,12 @@ ZERO_ADDRESS = Address(bytes(ADDRESS_BYTES))
 """The zero address, which contracts use to mean "not set"."""
 
 
+def strip_chain_prefix(text: str) -> str:
+    """Remove the chain's short name (ERC-3770) with which Safe's web app copies an address, as in `eth:0x…`."""
+    prefix, _, address = text.partition(":")
+    return address if prefix.replace("-", "").isalnum() and address.startswith("0x") else text
+
+
 def to_address(value: object) -> Address:
     """Convert 20 bytes or a hex string to an `Address`. Raises ValueError if it is malformed or fails its checksum."""
     if isinstance(value, bytes) and len(value) == ADDRESS_BYTES:
@@ -124,7 +138,7 @@ def to_address(value: object) -> Address:
 def _parse_address_text(text: str) -> Address:
     try:
         return Address.parse(text)
-    except ChecksumError:
+    except (ChecksumError, ChainPrefixError):
         raise
     except ValueError:
         raise ValueError(f"{text!r} is not an address: expected 0x and 40 hexadecimal digits") from None

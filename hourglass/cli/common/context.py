@@ -232,8 +232,9 @@ def wrap_command(command: Any) -> Any:
         if options.get("key") is not None:
             raise invalid_config_error("--safe and --key both select the account: pass only one of them.")
         from hourglass.cli.common.safe_run import run_for_safe
+        from hourglass.workflow.identifiers import strip_chain_prefix
 
-        address = parse_address_argument(safe)
+        address = parse_address_argument(strip_chain_prefix(safe))
         running = partial(in_context, options | {"safe": address}, given)
         return await run_for_safe(
             running, address, folder or DEFAULT_SAFE_FOLDER, given.get("output", Format.table)

@@ -78,7 +78,7 @@ async def test_a_safe_registers_schedules_and_executes_a_workflow(user: SafeUser
         assert await chain.balance(user.safe.address) == 9 * 10**18
 
     # No operator runs, so the command would time out if it waited.
-    ran = await user.run("workflow", "execute", "shop", "--safe", str(user.safe.address))
+    ran = await user.run("workflow", "execute", "shop", "--safe", f"eth:{user.safe.address}")
     assert ran.exit_code == 0
     assert ran.stdout.startswith("Expected once the Safe has executed")
     assert "Nothing was sent" in ran.stdout
