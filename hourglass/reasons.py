@@ -188,8 +188,14 @@ class Reason(Enum):
     TABLE_MISMATCH = (
         "table_mismatch", Fault.WORLD,
         "The operator table does not match the verifier's root.",
-        "The RPC endpoint returned data from another block or incorrect data, or the table has a new format.",
-        "Use another RPC endpoint. Nothing is signed with a table that fails this check.",
+        (
+            "The operator set's table calculator is obsolete or hashes tables in another way, or the RPC endpoint "
+            "returned incorrect data."
+        ),
+        (
+            "Use another RPC endpoint. If the error stays, the AVS's owner must replace the table calculator: "
+            "`hourglass avs check` tests it. Nothing is signed with a table that fails this check."
+        ),
     )
     TABLE_STALE = (
         "table_stale", Fault.WORLD,

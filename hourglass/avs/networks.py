@@ -1,7 +1,8 @@
 """The addresses of EigenLayer's contracts on Ethereum, Base and their Sepolia test networks.
 
-The core addresses come from the README of Layr-Labs/eigenlayer-contracts at commit f84a5151. The table calculators are
-the defaults of Layr-Labs/devkit-cli.
+The core contracts and the verifiers come from the README of Layr-Labs/eigenlayer-contracts at commit f84a5151, of
+1 May 2026. The table calculators come from `ponos/pkg/config/config.go` of Layr-Labs/hourglass-monorepo, as of
+October 2025. Do not take them from Layr-Labs/devkit-cli, whose defaults for Sepolia are obsolete.
 """
 
 from hourglass.chain.config import ChainConfig
@@ -63,12 +64,19 @@ BUILT_IN: dict[int, dict[str, str]] = {
         "permission_controller": "0x44632dfBdCb6D3E21EF613B0ca8A6A0c618F5a37",
         "key_registrar": str(CORE_CONTRACTS[SEPOLIA].key_registrar),
         "cross_chain_registry": str(CORE_CONTRACTS[SEPOLIA].cross_chain_registry),
-        "bn254_table_calculator": "0xa19E3B00cf4aC46B5e6dc0Bbb0Fb0c86D0D65603",
-        "ecdsa_table_calculator": "0xaCB5DE6aa94a1908E6FA577C2ade65065333B450",
+        "bn254_table_calculator": "0x797d076aB96a5d4104062C15c727447fD8b71eB0",
+        "ecdsa_table_calculator": "0xbcff2Cb40eD4A80e3A9EB095840986F9c8395a38",
     },
     BASE: _MAINNET_VERIFIERS,
     BASE_SEPOLIA: _SEPOLIA_VERIFIERS,
 }
+OBSOLETE_CALCULATORS = {
+    "0xa19E3B00cf4aC46B5e6dc0Bbb0Fb0c86D0D65603": "bn254",
+    "0xaCB5DE6aa94a1908E6FA577C2ade65065333B450": "ecdsa",
+}
+"""The curves of Sepolia's table calculators of July 2025, which earlier releases had built in. EigenLayer replaced both
+when it began to salt the Merkle leaves of BN254 tables in August 2025. ECDSA tables have no such leaves.
+"""
 
 
 def with_built_in_addresses(chain_id: int, given: EigenLayerAddresses) -> EigenLayerAddresses:

@@ -26,6 +26,9 @@ MAX_VALUES = 100_000
 """Maximum number of keys and values after expanding aliases and merges. A few lines of YAML can expand to billions of
 values.
 """
+NUMBER_TAGS = ("tag:yaml.org,2002:int", "tag:yaml.org,2002:float")
+NOT_DECIMAL = re.compile(r"[+-]?(?:0[0_]*[1-7]_*[0-7][0-7_]*|[0-9_]+:[0-9:._]+)")
+"""Matches the numbers that YAML 1.1 reads in base 8 or 60, such as 0500 and 48:00, unless the base has no effect."""
 QUOTED = re.compile(r"""'[^']*'|"[^"]*\"""")
 TYPOGRAPHIC_QUOTES = "“”„‟«»‘’‚‛"
 """Quotes that word processors and chat apps substitute for straight quotes. YAML treats them as ordinary characters."""
@@ -84,6 +87,22 @@ class YamlText:
     def raw_value(self, path: "SettingPath") -> object:
         """Return a setting with all scalars as their source strings, without type conversion. None if it is missing."""
         return _raw_value(self._find_node(path)[1])
+
+    def find_misread_numbers(self) -> list[tuple[TextPosition, str, object]]:
+        """Return the position, text and value of each number that looks decimal or like a time, but is neither."""
+        found, pending, seen = [], [self._root], set()
+        while pending:
+            if (node := pending.pop()) in seen:
+                continue
+            seen.add(node)
+            match node:
+                case yaml.MappingNode():
+                    pending += [value for _, value in reversed(node.value)]
+                case yaml.SequenceNode():
+                    pending += reversed(node.value)
+                case yaml.ScalarNode() if node.tag in NUMBER_TAGS and NOT_DECIMAL.fullmatch(node.value):
+                    found.append((_to_position(node.start_mark), node.value, yaml.safe_load(node.value)))
+        return found
 
     def _find_node(self, path: "SettingPath") -> tuple[yaml.Mark | None, yaml.Node | None]:
         node, mark = self._root, None

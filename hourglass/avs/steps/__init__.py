@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.changes import Change, Note, Step
 from hourglass.avs.deployment import AvsDeployment
-from hourglass.avs.steps import contracts, eigenlayer, fees, ownership, slashing
+from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, ownership, slashing
 
 STEPS: tuple[Step, ...] = (
     contracts.deploy_contracts,
@@ -20,6 +20,8 @@ STEPS: tuple[Step, ...] = (
     eigenlayer.admit_operators,
     eigenlayer.request_tables,
     ownership.configure_timelocks,
+    mistakes.flag_minimum_stakes,
+    mistakes.flag_missing_accounts,
     eigenlayer.await_tables,
 )
 

@@ -3,14 +3,17 @@
 from hourglass.avs.changes import Change, Findings, Note, Target
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, REGISTRAR, TABLE_REGISTRY, AvsDeployment, Site
-from hourglass.avs.values import CURVE_TYPES
+from hourglass.avs.networks import OBSOLETE_CALCULATORS
+from hourglass.avs.probes import probe_calculator, probe_strategy
+from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import declare_functions, load_contract
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
-# `createOperatorSets` is overloaded, and an ABI finds functions by name.
+# `createOperatorSets` is overloaded, and an ABI finds functions by name. EigenLayer has deprecated the form without
+# a slasher, which is the only one before its release 1.9.
 CREATE_SETS = declare_functions("createOperatorSets(address,(uint32,address[])[])")
 CREATE_SETS_WITH_SLASHERS = declare_functions("createOperatorSets(address,(uint32,address[],address)[])")
 
@@ -42,18 +45,25 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
     for entry in deployment.config.operator_sets:
         manager, key, name = _manager(deployment), (avs, entry.id), f"operator set {entry.id}"
         wanted = [Address.parse(strategy) for strategy in entry.strategies]
-        if not await manager.read("isOperatorSet", key):
-            yield _create_set(deployment, entry, wanted)
+        exists = await manager.read("isOperatorSet", key)
+        current = await manager.read("getStrategiesInOperatorSet", key) if exists else ()
+        for strategy in wanted:
+            if flaw := await probe_strategy(site, strategy):
+                detail = f"{flaw.text} Correct the `strategies` of {name}."
+                if strategy not in current:
+                    raise ConfigError(Reason.INVALID_CONFIG, detail)
+                yield Note(site.chain_id, detail)
+        if not exists:
+            yield await _create_set(deployment, entry, wanted)
         else:
             await _check_recipient(manager, key, entry)
-            current = await manager.read("getStrategiesInOperatorSet", key)
             if added := [strategy for strategy in wanted if strategy not in current]:
                 description = f"add the strategies {_listing(added)} to {name}"
                 yield manager.change(description, "addStrategiesToOperatorSet", *key, added)
             if removed := [strategy for strategy in current if strategy not in wanted]:
                 description = f"remove the strategies {_listing(removed)} from {name}"
                 yield manager.change(description, "removeStrategiesFromOperatorSet", *key, removed)
-        if not deployment.config.slashing and await _needs_new_slasher(manager, key):
+        if exists and not deployment.config.slashing and await _needs_new_slasher(manager, key):
             yield manager.change(
                 f"make the timelock the slasher of {name}", "updateSlasher", key, site.timelock
             )
@@ -65,14 +75,18 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
             raise ConfigError(Reason.INVALID_CONFIG, detail)
 
 
-def _create_set(deployment: AvsDeployment, entry: OperatorSetConfig, strategies: list[Address]) -> Change:
+async def _create_set(
+    deployment: AvsDeployment, entry: OperatorSetConfig, strategies: list[Address]
+) -> Change:
     manager, site, avs = _manager(deployment), deployment.stake, deployment.avs
     description = f"create operator set {entry.id} with the strategies {_listing(strategies)}"
-    if deployment.config.slashing is None:
+    slashing = deployment.config.slashing
+    if slashing is None and await _read_slasher(manager, (avs, entry.id)) is None:
         data = CREATE_SETS.encode_call("createOperatorSets", avs, [(entry.id, strategies)])
     else:
-        sets = [(entry.id, strategies, site.addresses["slasher"])]
-        description += f" and the slasher {site.addresses['slasher']}"
+        slasher = site.addresses["slasher"] if slashing else site.timelock
+        sets = [(entry.id, strategies, slasher)]
+        description += f" and the slasher {slasher}"
         if entry.recipient:
             description += f", whose slashed stake always goes to {entry.recipient}"
             return manager.change(
@@ -91,15 +105,19 @@ async def _check_recipient(manager: Target, key: tuple[Address, int], entry: Ope
 
 
 async def _needs_new_slasher(manager: Target, key: tuple[Address, int]) -> bool:
-    """Return True if the slasher is, or will be, EigenLayer's default: the AVS's address, which may be a hot key."""
+    """Return True if the slasher is EigenLayer's default: the AVS's address, which may be a hot key."""
     site, (avs, _) = manager.site, key
     if avs == site.timelock:
         return False
-    # EigenLayer has had slashers since release 1.9.
-    slasher = await site.chain.view_or_none(load_contract(MANAGER), manager.address, "getSlasher", key)
-    if slasher is None or (slasher != avs and await manager.read("isOperatorSet", key)):
-        return False
-    return not any(await manager.read("getPendingSlasher", key))
+    return await _read_slasher(manager, key) == avs and not any(await manager.read("getPendingSlasher", key))
+
+
+async def _read_slasher(manager: Target, key: tuple[Address, int]) -> Address | None:
+    """Return a set's slasher, or None before EigenLayer's release 1.9, which introduced slashers."""
+    slasher: Address | None = await manager.site.chain.view_or_none(
+        manager.abi, manager.address, "getSlasher", key
+    )
+    return slasher
 
 
 async def admit_operators(deployment: AvsDeployment) -> Findings:
@@ -156,12 +174,23 @@ async def request_tables(deployment: AvsDeployment) -> Findings:
         key, name = (deployment.avs, entry.id), f"operator set {entry.id}"
         calculator = Address.parse(str(deployment.config.table_calculator(entry)))
         terms = site.timelock, entry.max_staleness_s
-        if not await registry.read("hasActiveGenerationReservation", key):
-            description = f"request operator tables for {name}"
+        is_reserved = await registry.read("hasActiveGenerationReservation", key)
+        current = await registry.read("getOperatorTableCalculator", key) if is_reserved else None
+        # An adopted set keeps its calculator unless the file names one, because another would change every weight.
+        if current and not entry.table_calculator and str(current) not in OBSOLETE_CALCULATORS:
+            calculator = current
+        if flaw := await probe_calculator(deployment, entry, calculator):
+            detail = f"{flaw.text} Name a working `table_calculator`."
+            if flaw.is_certain and calculator != current:
+                raise ConfigError(Reason.INVALID_CONFIG, detail)
+            # `avs check` settles a doubt about a calculator in use, by rebuilding its table.
+            if flaw.is_certain or calculator != current:
+                yield Note(site.chain_id, detail if flaw.is_certain else flaw.text)
+        if not is_reserved:
+            description = f"request operator tables for {name} from the calculator {calculator}"
             yield registry.change(description, "createGenerationReservation", key, calculator, terms)
             continue
-        # An adopted set keeps its calculator unless the file names one, because another would change every weight.
-        if entry.table_calculator and await registry.read("getOperatorTableCalculator", key) != calculator:
+        if calculator != current:
             description = f"use the table calculator {calculator} for {name}"
             yield registry.change(description, "setOperatorTableCalculator", key, calculator)
         if tuple(await registry.read("getOperatorSetConfig", key)) != terms:
@@ -185,7 +214,7 @@ async def await_tables(deployment: AvsDeployment) -> Findings:
             state = (
                 "has no table yet"
                 if stake is None
-                else f"has {stake:,} of {entry.min_stake:,} shares in its table"
+                else f"has {format_shares(stake)} in its table, and needs {format_shares(entry.min_stake)}"
             )
             remedy = (
                 f"{members} operators have joined. EigenLayer's next table update will include their stake."

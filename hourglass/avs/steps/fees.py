@@ -6,6 +6,8 @@ from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.avs.values import UNITS
 from hourglass.chain.fees.streams import StreamMeter, StreamRate
+from hourglass.chain.fees.tokens import Currency, read_currency
+from hourglass.common.amounts import format_gwei
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 EMPTY_SCHEDULE = (ZERO_ADDRESS, 0, ZERO_ADDRESS, 0, ZERO_ADDRESS, 0, 0, 0, 0)
@@ -20,18 +22,25 @@ async def configure_fees(deployment: AvsDeployment) -> Findings:
             yield machine.change(f"stop charging fees through {current}", "setFeeVault", ZERO_ADDRESS)
         return
     vault, schedule = Target(site, "FeeVault", site.addresses["fee_vault"]), _schedule(fees, site.owner)
-    unit = f"units of {fees.token}" if fees.token else "wei"
+    currency = await read_currency(site.chain, Address.parse(fees.token) if fees.token else None)
     if tuple(await vault.read("schedule", default=EMPTY_SCHEDULE)) != schedule:
-        prices = f"{fees.phase_fee:,} {unit} per phase, {fees.workflow_fee:,} per workflow"
+        show = currency.format_amount
+        phases = f"phases priced by {fees.pricer}" if fees.pricer else f"{show(fees.phase_fee)} per phase"
+        prices = (
+            f"{phases}, {show(fees.workflow_fee)} per workflow, a bounty of {show(fees.submitter_bounty)}, "
+            f"{show(schedule[8])} per ETH of gas at up to {format_gwei(fees.max_gas_price)}"
+        )
+        if fees.token:
+            prices += f", in the token {fees.token}"
         share = f", {fees.protocol_bps / 100:g}% to {schedule[4]}" if any(schedule[4]) else ""
         yield vault.change(f"set the fee schedule: {prices}{share}", "setSchedule", schedule)
-    async for finding in _set_stream_rate(site, fees, unit):
+    async for finding in _set_stream_rate(site, fees, currency):
         yield finding
     if current != vault.address:
         yield machine.change(f"charge fees through {vault.address}", "setFeeVault", vault.address)
 
 
-async def _set_stream_rate(site: Site, fees: FeesConfig, unit: str) -> Findings:
+async def _set_stream_rate(site: Site, fees: FeesConfig, currency: Currency) -> Findings:
     wanted = StreamRate(
         fees.stream_fee_per_second,
         fees.stream_gas_allowance,
@@ -56,8 +65,11 @@ async def _set_stream_rate(site: Site, fees: FeesConfig, unit: str) -> Findings:
             return
         current = await deployed.rate(token)
     if current != wanted and (wanted.tick_price(1) or current.tick_price(1)):
-        per_tick = f" and {wanted.per_tick:,} per tick" if wanted.per_tick else ""
-        description = f"set the stream rate: {wanted.per_second:,} {unit} per second{per_tick}"
+        show = currency.format_amount
+        description = (
+            f"set the stream rate: {show(wanted.per_second)} per second, {show(wanted.per_tick)} per tick, "
+            f"and up to {show(fees.stream_gas_allowance)} for the gas of a settlement"
+        )
         yield meter.change(description, *wanted.as_call(token))
 
 

@@ -123,10 +123,6 @@ async def configure_timelocks(deployment: AvsDeployment) -> Findings:
                     )
         if await timelock.read("getMinDelay", default=0) != delay_s:
             yield timelock.change(f"set the timelock's delay to {delay_s:,} s", "updateDelay", delay_s)
-        if not await site.chain.has_code(site.owner):
-            yield Note(
-                site.chain_id, f"The owner {site.owner} is not a contract here. Use a multisig in production."
-            )
 
 
 async def proposers(site: Site) -> list[Address]:

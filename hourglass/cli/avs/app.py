@@ -33,7 +33,7 @@ async def plan(file: AvsFile = DEFAULT_AVS_FILE, output: Output = Format.table) 
     from hourglass.cli.avs.plan_view import print_plan, review_plan
 
     async with open_deployment(*load_avs(file), LogCache.of_user(print_note)) as deployment:
-        _, fields = await await_with_progress("Reading the chains", review_plan(deployment))
+        _, fields = await await_with_progress("Reading the chains", review_plan(deployment, file))
     if output is Format.json:
         show_record(output, fields)
     else:
@@ -85,9 +85,9 @@ async def apply(
         outputs.read_network_settings(network_file, deployment)
         applier = Applier(deployment, file, account)
         await applier.finish_previous_run()
-        planned, fields = await await_with_progress("Reading the chains", review_plan(deployment))
+        planned, fields = await await_with_progress("Reading the chains", review_plan(deployment, file))
         if planned.changes:
-            print_plan(fields | {"notes": [], "waiting": []}, to_stderr=True)
+            print_plan(fields, to_stderr=True)
             if account is not None:
                 require_consent(f"Apply these changes, paying from {account.address}?", yes)
         remaining = await applier.run(planned)

@@ -47,6 +47,7 @@ async def run_checks(
             stake, about = StakeChecks(deployment, source, entry, value_at_risk), f"operator set {entry.id}"
             checks += [
                 ("minimum stake", about, stake.check_minimum()),
+                ("tables", about, stake.check_calculator()),
                 ("tables", about, stake.check_tables()),
                 ("concentration", about, stake.check_concentration()),
                 ("slashing", about, check_slashing(deployment, stake.key)),

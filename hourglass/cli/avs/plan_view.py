@@ -1,5 +1,6 @@
 """Describes a plan for the terminal and as JSON."""
 
+from pathlib import Path
 from typing import Any
 
 import typer
@@ -8,23 +9,31 @@ from hourglass.avs.changes import Change
 from hourglass.avs.costs import estimate_costs
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.next_calls import next_turn
+from hourglass.avs.permanent import list_permanent_choices
 from hourglass.avs.preflight import check_applicable
 from hourglass.avs.steps import Plan, make_plan
+from hourglass.cli.avs.files import describe_misread_numbers
 from hourglass.cli.common.output import print_wrapped
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.common.timestamps import format_timestamp
 
 
-async def review_plan(deployment: AvsDeployment) -> tuple[Plan, dict[str, Any]]:
+async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[Plan, dict[str, Any]]:
     """Check, plan and simulate. Return the plan and its JSON fields. Raises ConfigError or ChainError."""
     await check_applicable(deployment)
     plan = await make_plan(deployment)
     chains, notes = [], note_fields(plan)
+    notes["notes"] += [
+        {"chain": deployment.source.chain_id, "detail": text} for text in describe_misread_numbers(file)
+    ]
     for site in deployment.sites.values():
         changes = plan.changes_on(site.chain_id)
         contracts = site.contracts.model_dump(exclude_none=True)
-        chains.append({"chain": site.chain_id, "contracts": contracts} | await _cost_fields(site, changes))
+        choices = await list_permanent_choices(deployment, site)
+        permanent = [{"setting": setting, "value": value} for setting, value in choices.items()]
+        row = {"chain": site.chain_id, "contracts": contracts, "permanent": permanent}
+        chains.append(row | await _cost_fields(site, changes))
         if changes and (ready_at := (await next_turn(site, changes)).ready_at):
             text = f"These changes are scheduled, and can be executed from {format_timestamp(ready_at)}."
             notes["waiting"].insert(0, {"chain": site.chain_id, "for": "timelock", "detail": text})
@@ -60,7 +69,7 @@ def note_fields(plan: Plan) -> dict[str, Any]:
 
 
 def print_plan(fields: dict[str, Any], to_stderr: bool = False) -> None:
-    """Print the fields from `review_plan` as text."""
+    """Print the fields from `review_plan` as text. With `to_stderr`, omit what the AVS is waiting for."""
     lines = [f"AVS {fields['avs']}"]
     for chain in fields["chains"]:
         if not chain["changes"]:
@@ -74,13 +83,24 @@ def print_plan(fields: dict[str, Any], to_stderr: bool = False) -> None:
         cost = f"{chain['gas']:,} gas, about {ether} ether at {price} ({basis})"
         lines.append(f"\nChain {chain['chain']}: {cost}")
         lines += [f"  {row['gas']:>10,}  {row['by']:8}  {row['change']}" for row in chain["changes"]]
+        if chain["permanent"]:
+            lines.append("  These choices cannot change later:")
+            lines += [f"    {row['setting']}: {row['value']}" for row in chain["permanent"]]
     typer.echo(sanitize_for_terminal("\n".join(lines)) + "\n", err=to_stderr)
-    print_notes(fields)
+    if to_stderr:
+        for note in fields["notes"]:
+            typer.echo(sanitize_for_terminal(_format_note(note)), err=True)
+    else:
+        print_notes(fields)
+
+
+def _format_note(note: dict[str, Any]) -> str:
+    return f"! Chain {note['chain']}: {note['detail']}"
 
 
 def print_notes(fields: dict[str, Any]) -> None:
     """Print the notes, and the things that the AVS is waiting for."""
     for note in fields["notes"]:
-        print_wrapped(f"! Chain {note['chain']}: {note['detail']}")
+        print_wrapped(_format_note(note))
     for wait in fields["waiting"]:
         print_wrapped(f"Waiting on chain {wait['chain']}: {wait['detail']}")

@@ -8,6 +8,8 @@ from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
 from hourglass.avs.exposure import read_exposures
 from hourglass.avs.history import History
+from hourglass.avs.networks import OBSOLETE_CALCULATORS
+from hourglass.avs.probes import probe_calculator
 from hourglass.avs.slasher import WAD
 from hourglass.avs.values import format_shares
 from hourglass.certificate.certification import AnyTable
@@ -17,6 +19,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables
 from hourglass.cli.avs.slashing_checks import describe_tolerances, find_free_forgery, find_obstacle
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
+from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, WorkflowId
@@ -28,6 +31,10 @@ MORE_STAKE_ADVICE = "Admit more operators, or ask operators to allocate more sta
 ARBITER_ADVICE = (
     "Apply `slashing` with an `arbiter`, and give each phase a threshold and, if it observes, a tolerance. Let a later "
     "phase act on a stream only with `when=found(…)`."
+)
+CALCULATOR_ADVICE = (
+    "Run `hourglass avs apply`. It replaces an obsolete calculator, unless the file names it. For another calculator, "
+    "first name a working `table_calculator`."
 )
 VERSION_ADVICE = (
     "Make sure that every consumer rejects that version, with a trust policy or a lowest version."
@@ -105,6 +112,29 @@ class StakeChecks:
             yield unclear(
                 "No workflow uses the set yet.", advice="Run this command again after registering one."
             )
+
+    async def check_calculator(self) -> AsyncIterator[CheckResult]:
+        """Report a table calculator that is obsolete, or whose latest table nodes cannot rebuild."""
+        site = self.deployment.stake
+        registry = site.eigenlayer("cross_chain_registry")
+        calculator = await site.read(TABLE_REGISTRY, registry, "getOperatorTableCalculator", self.key)
+        if not calculator or not any(calculator):
+            return
+        flaw = await probe_calculator(self.deployment, self.entry, calculator)
+        if flaw and flaw.is_certain:
+            yield fails(flaw.text, Reason.TABLE_MISMATCH, CALCULATOR_ADVICE)
+            return
+        if str(calculator) in OBSOLETE_CALCULATORS:
+            yield warns(
+                f"EigenLayer has replaced the table calculator {calculator}.", advice=CALCULATOR_ADVICE
+            )
+        try:
+            await operator_set_state(self.source, self.key)
+        except ChainError as error:
+            # The check of concentration reads the same table, and reports every other error.
+            if error.reason is Reason.TABLE_MISMATCH:
+                seen = f"Nodes cannot rebuild the latest table of the calculator {calculator}, so nobody can sign."
+                yield fails(seen, error.reason, error.reason.advice)
 
     async def check_tables(self) -> AsyncIterator[CheckResult]:
         """Check on each chain that the latest table exists, expires, is still valid and has enough stake."""

@@ -9,8 +9,10 @@ from typer.testing import CliRunner
 
 from hourglass.avs.config import AvsConfig
 from hourglass.avs.networks import BASE
+from hourglass.chain.tables.eigenlayer import SEPOLIA
 from hourglass.cli.app import app
-from hourglass.cli.avs.files import load_avs
+from hourglass.cli.avs.files import describe_misread_numbers, load_avs
+from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
@@ -77,3 +79,41 @@ def test_mistakes_are_explained(tmp_path: Path, settings: dict[str, Any], messag
     with pytest.raises(ConfigError, match=message) as raised:
         load(tmp_path, **settings)
     assert "hunter2" not in str(raised.value)
+
+
+def test_addresses_are_accepted_as_safe_copies_them(tmp_path: Path) -> None:
+    config = load(tmp_path, owner=f"eth:{A}", guardian=f"basesep:{A}", creators=[f"arb1:{A}"])
+    assert (config.owner, config.guardian, config.creators) == (A, A, (A,))
+    with pytest.raises(ConfigError, match="listed twice"):
+        load(tmp_path, aggregators=[A, f"eth:{A}"])
+
+
+def test_elsewhere_a_chain_prefix_is_named_because_nothing_verifies_the_chain() -> None:
+    with pytest.raises(ConfigError, match="has a chain prefix"):
+        parse_address_argument(f"base:{A}")
+
+
+@pytest.mark.parametrize(
+    ("written", "read"),
+    [("0500", 320), ("48:00", 2_880), ("1:00:00", 3_600), ("500", None), ("07", None), ("48h", None)],
+)
+def test_numbers_in_base_8_or_60_still_load_and_are_flagged(
+    tmp_path: Path, written: str, read: int | None
+) -> None:
+    file = tmp_path / "avs.yaml"
+    file.write_text(f"timelock_delay_s: {written}\n{yaml.safe_dump(GOOD)}")
+    warnings = [text.partition(", because")[0] for text in describe_misread_numbers(file)]
+    assert warnings == ([f"avs.yaml, line 1: YAML reads {written} as {read}"] if read else [])
+    assert read in (None, load_avs(file)[0].timelock_delay_s)
+
+
+@pytest.mark.parametrize(
+    ("curve", "calculator"),
+    [
+        ("bn254", "0x797d076aB96a5d4104062C15c727447fD8b71eB0"),
+        ("ecdsa", "0xbcff2Cb40eD4A80e3A9EB095840986F9c8395a38"),
+    ],
+)
+def test_sepolia_has_the_calculators_that_salt_leaves(tmp_path: Path, curve: str, calculator: str) -> None:
+    config = load(tmp_path, chain=ETHEREUM | {"chain_id": SEPOLIA}, operator_sets=[SET | {"curve": curve}])
+    assert config.table_calculator(config.operator_sets[0]) == calculator

@@ -1,0 +1,83 @@
+"""Steps that flag settings that are valid, but probably not what the owner meant."""
+
+from hourglass.avs.changes import Findings, Note
+from hourglass.avs.deployment import TIMELOCK, AvsDeployment, Site
+from hourglass.avs.probes import read_share_decimals
+from hourglass.avs.steps.ownership import OWNER_ROLES
+from hourglass.chain.account_code import is_contract_account
+from hourglass.common.amounts import format_units
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
+
+LEAST_TOKENS_EXPONENT, MOST_TOKENS_EXPONENT = -3, 11
+"""A plausible minimum stake lies between these powers of ten, in whole tokens. Beyond them, the unit is wrong."""
+
+
+async def flag_minimum_stakes(deployment: AvsDeployment) -> Findings:
+    """Flag each `min_stake` whose unit does not fit the tokens of its set's strategies."""
+    site = deployment.stake
+    for entry in deployment.config.operator_sets:
+        decimals = [await read_share_decimals(site, Address.parse(text)) for text in entry.strategies]
+        if entry.min_stake < 10 ** (min(decimals) + LEAST_TOKENS_EXPONENT):
+            places, verdict = min(decimals), "protects nothing. A number without a unit counts single shares"
+        elif entry.min_stake > 10 ** (max(decimals) + MOST_TOKENS_EXPONENT):
+            places, verdict = max(decimals), "operators will not reach. `1 ether` means 10^18 shares"
+        else:
+            continue
+        yield Note(
+            site.chain_id,
+            f"The `min_stake` of operator set {entry.id} is about {format_units(entry.min_stake, places)} tokens, "
+            f"which {verdict}, and one token is about 10^{places} shares. A destination chain can never change it.",
+        )
+
+
+async def flag_missing_accounts(deployment: AvsDeployment) -> Findings:
+    """Flag each account that is a contract on another chain, but not on the chain where it has a role.
+
+    No key exists for a contract's address, so nobody can act as that account there.
+    """
+    for site in deployment.sites.values():
+        for role, account in _accounts(deployment, site):
+            if await site.chain.has_code(account):
+                continue
+            homes = [
+                other.chain_id
+                for other in deployment.sites.values()
+                if other is not site and await is_contract_account(other.chain, account)
+            ]
+            if homes:
+                text = (
+                    f"The {role} {account} is a contract on chain {homes[0]}, but does not exist on chain "
+                    f"{site.chain_id}, so nobody can act as it there. Deploy it there first, or name another {role} "
+                    "for that chain."
+                )
+                if role == "owner" and await _is_new_owner(site):
+                    raise ConfigError(Reason.INVALID_CONFIG, f"{text} The change would lock the timelock.")
+                yield Note(site.chain_id, text)
+            elif role == "owner" and site.timelock != account:
+                yield Note(
+                    site.chain_id,
+                    f"The owner {account} is not a contract here. Use a multisig in production.",
+                )
+
+
+async def _is_new_owner(site: Site) -> bool:
+    """Return True if the timelock exists, and would be taken from its current owner."""
+    role = OWNER_ROLES["proposer"]
+    return not await site.read(TIMELOCK, site.timelock, "hasRole", role, site.owner, default=True)
+
+
+def _accounts(deployment: AvsDeployment, site: Site) -> list[tuple[str, Address]]:
+    config = deployment.config
+    named: list[tuple[str, str | None]] = [("owner", str(site.owner))]
+    if "guard" in site.addresses:
+        named.append(("guardian", str(site.guardian)))
+    if site is deployment.source:
+        named += [("creator", account) for account in config.creators]
+        named += [("pauser", account) for account in config.pausers]
+        named.append(("fee recipient", config.fees.protocol_recipient if config.fees else None))
+    if site is deployment.stake and config.slashing:
+        named += [("vetoer", config.slashing.vetoer), ("arbiter", config.slashing.arbiter)]
+        named += [("recipient", entry.recipient) for entry in config.operator_sets]
+    return [(role, Address.parse(account)) for role, account in dict.fromkeys(named) if account]
