@@ -18,11 +18,12 @@ from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contra
 from hourglass.chain.operator_keys import OperatorKeys
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ChainError, ConfigError
+from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.operations.pay.claims import collect, decline_unprofitable, find_unclaimed
 from hourglass.operations.pay.credit import find_vaults, withdraw_credit
 from hourglass.operations.payer import Payer
 from hourglass.operations.progress import Progress
+from hourglass.operations.safe_mode import is_simulated_on
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
@@ -71,7 +72,7 @@ class Leaving:
                 replace(self.keys, operator_set=key).build_deregister_call(),
             )
             for key in self.sets
-            if await self._read("isMemberOfOperatorSet", self.operator, key)
+            if await self._read("isMemberOfOperatorSet", self.operator, key) and not await self._is_held(key)
         ]
         for key in self.sets:
             for strategy, held in (await self._allocations(key)).items():
@@ -85,14 +86,29 @@ class Leaving:
                     )
         return calls
 
+    async def _is_held(self, key: OperatorSetId) -> bool:
+        """Return True if a member's deregistration would revert.
+
+        EigenLayer lets the AVS's registrar revert it. The AVS cannot prevent a deallocation, which frees the stake too.
+        """
+        call = replace(self.keys, operator_set=key).build_deregister_call()
+        (admin, *_) = await self._read_permissions("getAdmins", self.operator)
+        try:
+            await self.keys.chain.estimate_gas(call, admin)
+        except RevertedError:
+            return True
+        return False
+
+    async def _read_permissions(self, function: str, *arguments: Any) -> Any:
+        (controller,) = await self.keys.chain.view(CONTROLLED, self.keys.manager, "permissionController")
+        return (await self.keys.chain.view(load_contract(PERMISSIONS), controller, function, *arguments))[0]
+
     async def check_sender(self, sender: Address, calls: Sequence[OperatorCall]) -> None:
         """Raise ConfigError unless EigenLayer lets the account make these calls for the operator."""
-        chain, abi = self.keys.chain, load_contract(PERMISSIONS)
-        (controller,) = await chain.view(CONTROLLED, self.keys.manager, "permissionController")
         for step in calls:
             asked = self.operator, sender, step.call.to, step.call.data[:SELECTOR_BYTES]
-            if not (await chain.view(abi, controller, "canCall", *asked))[0]:
-                (admins,) = await chain.view(abi, controller, "getAdmins", self.operator)
+            if not await self._read_permissions("canCall", *asked):
+                admins = await self._read_permissions("getAdmins", self.operator)
                 raise invalid_config_error(
                     f"{sender} may not act for the operator {self.operator}. Run this command with --key or --safe "
                     f"for {' or '.join(map(str, admins))}."
@@ -126,13 +142,27 @@ class Leaving:
 
         for key in self.sets:
             name = f"operator set {key.number}"
-            if await self._read("isOperatorSlashable", self.operator, key):
+            allocations = await self._allocations(key)
+            if await self._read("isMemberOfOperatorSet", self.operator, key):
+                text = (
+                    f"The AVS's registrar, or a pause of EigenLayer, prevents leaving {name}. Its stake stays "
+                    "slashable only until it is deallocated."
+                )
+                departure.waits.append(Wait("deregistration", text))
+                # A pending change that leaves stake allocated must end before the deallocation can start.
+                delay = await self.keys.deallocation_delay_blocks()
+                last_blocks += [
+                    max(held.effect_block, head.number) + delay if held.target else held.effect_block - 1
+                    for held in allocations.values()
+                    if held.current or held.target
+                ]
+            elif await self._read("isOperatorSlashable", self.operator, key):
                 last_blocks.append(
                     last := await replace(self.keys, operator_set=key).last_slashable_block(head)
                 )
                 text = f"The stake in {name} stays slashable until block {last:,}, about {estimate(last)}."
                 departure.waits.append(Wait("deallocation delay", text))
-            for strategy, held in (await self._allocations(key)).items():
+            for strategy, held in allocations.items():
                 when = f"block {held.effect_block:,}, about {estimate(held.effect_block)}"
                 if held.target:
                     text = f"A pending change keeps strategy {strategy} allocated to {name} until {when}."
@@ -175,7 +205,9 @@ class Leaving:
                 claims += await find_unclaimed(vault, operator, await chain.start_block())
         claims = decline_unprofitable(claims, gas_price_wei)
         if payer is not None:
-            claims = await collect(payer, claims, gas_price_wei)
+            # A Safe's batch is one transaction, so a claim that reverts would also undo the departure.
+            must_not_revert = is_simulated_on(chain.chain_id)
+            claims = await collect(payer, claims, gas_price_wei, must_not_revert)
             departure.claimed = [claim.share.amount for claim in claims if claim.share.call]
         if declined := sum(claim.share.is_declined for claim in claims):
             self.progress.note(

@@ -27,6 +27,11 @@ def add_caveat(chain_id: int, text: str) -> None:
         chain.caveats.append(text)
 
 
+def is_simulated_on(chain_id: int) -> bool:
+    """Return True once the operation has added a call to a Safe's batch for this chain."""
+    return chain_id in (simulated_chains.get() or {})
+
+
 def is_simulated() -> bool:
     """Return True once the operation has added a call to a Safe's batch.
 

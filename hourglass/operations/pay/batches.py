@@ -23,14 +23,17 @@ async def send_claims(payer: Payer, claims: Sequence[CallContract]) -> list[Rece
     return [await payer.send(call, "Claiming") for call in calls]
 
 
-async def batch_claims(payer: Payer, claims: Sequence[CallContract]) -> tuple[list[CallContract], int]:
+async def batch_claims(
+    payer: Payer, claims: Sequence[CallContract], must_not_revert: bool = False
+) -> tuple[list[CallContract], int]:
     """Return the transactions that make these claims, and the gas that deploying `FeeClaims` for them took.
 
-    Raises ConfigError or ChainError.
+    Anyone can claim a share first, which reverts a direct claim. `FeeClaims` skips such a share, so `must_not_revert`
+    uses it for any number of claims. Raises ConfigError or ChainError.
     """
     contract, deployment_gas = load_contract(CONTRACT), 0
     address = compute_create2_address(contract.bytecode)
-    if len(claims) >= MIN_CLAIMS_TO_DEPLOY:
+    if len(claims) >= (1 if must_not_revert else MIN_CLAIMS_TO_DEPLOY):
         _, deployment_gas = await payer.deploy(CONTRACT, contract.bytecode)
     elif len(claims) <= 1 or not await payer.chain.has_code(address):
         return list(claims), 0

@@ -16,6 +16,7 @@ from typer.testing import CliRunner
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys
 from hourglass import Context, Workflow
+from hourglass.avs.deployment import MANAGER
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate import digests
 from hourglass.certificate.certificates import certify
@@ -31,6 +32,7 @@ from hourglass.settings.loading import load_settings
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 DELAY_BLOCKS, FEE_WEI = 50, 10**16
+ALWAYS_REVERTS = "0x5f5ffd"
 echo = Workflow("echo")
 
 
@@ -152,6 +154,41 @@ async def test_an_admin_safe_leaves_in_one_batch_and_the_operator_withdraws(
     await safe.execute_file(batch["file"])
     assert (await is_member(launch, joined), await allocation(launch, joined)) == (False, 0)
     assert (await leave(launch, joined))["withdrawn"] == written["expected"]["claimed"] != []
+
+
+async def test_a_strangers_claim_does_not_revert_a_safes_departure(
+    launch: Launch, chain: EvmChain, tmp_path: Path
+) -> None:
+    safe = await RealSafe.deploy(launch.source)
+    as_safe = "--safe", str(safe.address), "--safe-dir", str(tmp_path / "batches")
+    joined = await join(launch, *first_run(launch), "--allocate", "50%", "--admin", str(safe.address))
+    await safe.execute_file((await join(launch, *as_safe, "--allocate", "50%"))["batches"][0]["file"])
+    await launch.rehearsal.transport_tables()
+    await complete(launch, chain, joined, await execute(launch, chain))
+    (batch,) = (await leave(launch, joined, *as_safe))["batches"]
+
+    stranger = "--network", joined["settings"], "--key", str(tmp_path / "operator-2.key")
+    (row,) = await launch.command("fees", "claim", *stranger)
+    assert row["claimed"]
+    await safe.execute_file(batch["file"])
+    assert (await is_member(launch, joined), await allocation(launch, joined)) == (False, 0)
+
+
+async def test_the_stake_is_freed_although_the_registrar_refuses_the_deregistration(launch: Launch) -> None:
+    joined = await join(launch, *first_run(launch), "--allocate", "50%")
+    manager = launch.rehearsal.addresses.allocation_manager
+    registrar = await launch.view(MANAGER, manager, "getAVSRegistrar", joined["avs"])
+    await launch.source.request("anvil_setCode", str(registrar), ALWAYS_REVERTS)
+
+    left = await leave(launch, joined)
+    deallocated_in = int(await launch.source.request("eth_blockNumber"), 16)
+    assert (await is_member(launch, joined), await allocation(launch, joined)) == (True, 0)
+    assert "deregistration" in waits(left)
+    await launch.source.request("anvil_mine", 10)
+    assert (await leave(launch, joined))["slashable until block"] == deallocated_in + DELAY_BLOCKS
+    await launch.source.request("anvil_mine", DELAY_BLOCKS)
+    later = await leave(launch, joined)
+    assert (later["slashable until"], waits(later)) == (None, {"deregistration"})
 
 
 @pytest.mark.parametrize("number", [1, 2], ids=["bn254", "ecdsa"])
