@@ -171,9 +171,13 @@ class Joining:
     async def check_choices(self) -> None:
         """Raise ConfigError for a choice that would have no effect. May also raise ChainError."""
         core, operator, choices = self.core, self.operator, self.choices
+        if choices.strategies and choices.share is None:
+            raise _refuse(
+                f"--strategy {min(choices.strategies)} needs --allocate with the share that you choose."
+            )
         unknown = set(choices.strategies)
         for number in self.key_data if unknown else ():
-            unknown -= (await self._allocations(number)).keys()
+            unknown -= set(await core.read("getStrategiesInOperatorSet", OperatorSetId(core.avs, number)))
         if unknown:
             raise _refuse(f"--strategy {min(unknown)}: none of the chosen operator sets has that strategy.")
         if not await core.read("isOperator", operator, of="delegation_manager"):
@@ -181,9 +185,14 @@ class Joining:
         shared = "It applies to all of the operator's AVSs, so this command does not change it"
         if choices.allocation_delay is not None:
             is_set, delay = await core.view("allocation_manager", "getAllocationDelay", operator)
-            if is_set and delay != choices.allocation_delay:
+            if not is_set or delay != choices.allocation_delay:
+                found = (
+                    f"the operator's delay is {delay:,} blocks"
+                    if is_set
+                    else "the operator has no delay in effect"
+                )
                 raise _refuse(
-                    f"--allocation-delay {choices.allocation_delay}: the operator's delay is {delay:,} blocks. "
+                    f"--allocation-delay {choices.allocation_delay}: {found}. "
                     f"{shared}: omit the option, or call `setAllocationDelay` of EigenLayer's AllocationManager."
                 )
         if choices.metadata_uri:
@@ -377,9 +386,12 @@ class Joining:
         staked = {strategy: amount for strategy, amount in zip(listed, shares, strict=True) if amount}
         is_delay_set, delay = await core.view("allocation_manager", "getAllocationDelay", operator)
         if not is_delay_set:
-            yield Wait(
-                "allocation delay", "EigenLayer has not activated the operator's allocation delay yet."
+            # An operator that registered before EigenLayer had slashing gets no delay by waiting.
+            text = (
+                "The operator has no allocation delay in effect. Unless you have done so, call `setAllocationDelay` "
+                "of EigenLayer's AllocationManager, which takes effect after EigenLayer's configuration delay."
             )
+            yield Wait("allocation delay", text)
             return
         is_allocated = False
         for strategy in listed:
@@ -397,6 +409,9 @@ class Joining:
                         f"{text} EigenLayer accepts no other change until then: omit --allocate, or wait."
                     )
                 yield Wait("allocation delay", text)
+            elif staked and strategy in self.choices.strategies and strategy not in staked and not wanted:
+                text = f"Nobody has delegated strategy {strategy} to the operator, so it is not allocated to {name}."
+                yield Wait("stake", f"{text} Wait for a delegation, or omit that --strategy.")
             elif wanted != allocation.current:
                 if wanted > allocation.current:
                     await self._reserve(name, strategy, allocation, wanted, promised)

@@ -25,15 +25,18 @@ from typer.testing import CliRunner
 
 from agent.config import AgentConfig
 from hourglass.avs.deployment import MANAGER
+from hourglass.avs.joining import Core
 from hourglass.avs.networks import BASE, BUILT_IN
 from hourglass.avs.operator_metadata import METADATA_TOPIC
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import load_settings
+from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address
 
 OTHER = "0x" + "11" * 20
+UNSTAKED = "0x" + "22" * 20
 EMITTER = "0x60403603806040 5f37 602035 5f35 825f a2".replace(" ", "")
 """Code that emits its calldata as a log with two topics."""
 
@@ -196,6 +199,47 @@ async def test_a_changed_allocation_is_applied_or_refused(launch: Launch) -> Non
         await join(launch, "--allocate", "10%", "--strategy", OTHER)
     await launch.source.request("anvil_mine", 51)
     assert (await join(launch))["allocated"].startswith("10.00%")
+
+
+async def test_a_chosen_strategy_is_never_ignored(launch: Launch, monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second = launch.settings()["operator_sets"]
+    await join(launch, *first_run(launch), "--allocate", "50%")
+    with pytest.raises(ConfigError, match="needs --allocate"):
+        await join(launch, "--strategy", str(STRATEGY))
+    launch.edit(operator_sets=[first | {"strategies": [OTHER, UNSTAKED]}, second])
+    await launch.settle()
+    with pytest.raises(ConfigError, match="none of the chosen operator sets has that strategy"):
+        await join(launch, "--allocate", "10%", "--strategy", str(STRATEGY))
+    view = Core.view
+
+    # The stand-in gives an operator shares in every strategy.
+    async def without_stake(core: Core, name: str, function: str, *arguments: Any) -> tuple[Any, ...]:
+        if function == "getOperatorShares":
+            return ([int(strategy != Address.parse(UNSTAKED)) for strategy in arguments[1]],)
+        return await view(core, name, function, *arguments)
+
+    monkeypatch.setattr(Core, "view", without_stake)
+    answer = await join(launch, "--allocate", "10%", "--strategy", OTHER, "--strategy", UNSTAKED)
+    assert (OTHER in answer["allocated"], UNSTAKED in answer["allocated"]) == (True, False)
+    assert "stake" in waits(answer)
+
+
+async def test_an_operator_without_an_allocation_delay_is_told_to_set_one(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Operators that registered before EigenLayer had slashing have no delay. The stand-in has no such operators."""
+    await join(launch, *first_run(launch))
+    view = Core.view
+
+    async def without_delay(core: Core, name: str, function: str, *arguments: Any) -> tuple[Any, ...]:
+        return (
+            (False, 0) if function == "getAllocationDelay" else await view(core, name, function, *arguments)
+        )
+
+    monkeypatch.setattr(Core, "view", without_delay)
+    with pytest.raises(ConfigError, match=r"no delay in effect.*setAllocationDelay"):
+        await join(launch, "--allocate", "10%", "--allocation-delay", "0")
+    assert "setAllocationDelay" in str((await join(launch, "--allocate", "10%"))["waiting"])
 
 
 async def test_changed_account_settings_are_refused(launch: Launch) -> None:
