@@ -258,6 +258,16 @@ components:
                 description: The round in which agents should sign the result of a speculative request. The field
                   is present only after wrong predictions have used up earlier rounds. The default is the first
                   speculative round.
+              outdated:
+                oneOf:
+                - type: array
+                  items:
+                    $ref: '#/components/schemas/address'
+                  maxItems: 1024
+                - type: 'null'
+                description: The operators whose agents prevent a quorum, because they verify only observations
+                  that are signed with account keys. The field is absent if the aggregator itself verifies no others.
+                  It is used only for warnings.
     report_request:
       name: report_request
       title: ReportRequest
@@ -553,6 +563,13 @@ components:
                 - type: 'null'
                 description: An unsigned explanation of the invalid items that the operator left out of a keyed
                   stream's tick.
+              revision:
+                oneOf:
+                - $ref: '#/components/schemas/uint32_field'
+                - type: 'null'
+                description: The revision of the protocol that the agent implements, which is unsigned. From revision
+                  1, an agent verifies observations that are signed with an operator set's key. Agents up to release
+                  0.6.0 omit the field.
     attestation:
       name: attestation
       title: Attestation
@@ -840,7 +857,15 @@ components:
         - $ref: '#/components/schemas/observed'
       - title: signature
         allOf:
-        - $ref: '#/components/schemas/ecdsa_signature'
+        - oneOf:
+          - type: string
+            format: binary
+            minLength: 65
+            maxLength: 65
+          - type: string
+            format: binary
+            minLength: 129
+            maxLength: 129
       minItems: 3
       maxItems: 3
     dependency_results:
