@@ -23,6 +23,8 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import deploy_if_missing
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
@@ -68,6 +70,11 @@ async def execute(launch: Launch, chain: EvmChain) -> Any:
     workflow: Any = await chain.latest_workflow(owner.account.address, "echo")
     receipt: Any = await owner.send(ExecuteWorkflow(workflow.workflow_id, b"", FEE_WEI))
     return receipt.events[0].event.execution_id
+
+
+async def deploy_fee_claims(launch: Launch, chain: EvmChain) -> None:
+    sender = TransactionSender(chain, launch.account("operator-2"))
+    await deploy_if_missing(chain, sender, load_contract("FeeClaims").bytecode)
 
 
 async def complete(launch: Launch, chain: EvmChain, joined: Any, execution: Any) -> None:
@@ -151,8 +158,11 @@ async def test_an_admin_safe_leaves_in_one_batch_and_the_operator_withdraws(
     assert "pay" in waits(written["expected"])
     assert await is_member(launch, joined)
     (batch,) = written["batches"]
+    await deploy_fee_claims(launch, chain)  # by a stranger, while the owners sign
     await safe.execute_file(batch["file"])
     assert (await is_member(launch, joined), await allocation(launch, joined)) == (False, 0)
+    written = await leave(launch, joined, *as_safe)
+    await safe.execute_file(written["batches"][0]["file"])
     assert (await leave(launch, joined))["withdrawn"] == written["expected"]["claimed"] != []
 
 
@@ -165,7 +175,10 @@ async def test_a_strangers_claim_does_not_revert_a_safes_departure(
     await safe.execute_file((await join(launch, *as_safe, "--allocate", "50%"))["batches"][0]["file"])
     await launch.rehearsal.transport_tables()
     await complete(launch, chain, joined, await execute(launch, chain))
-    (batch,) = (await leave(launch, joined, *as_safe))["batches"]
+    await deploy_fee_claims(launch, chain)
+    written = await leave(launch, joined, *as_safe)
+    assert written["expected"]["claimed"]
+    (batch,) = written["batches"]
 
     stranger = "--network", joined["settings"], "--key", str(tmp_path / "operator-2.key")
     (row,) = await launch.command("fees", "claim", *stranger)
