@@ -19,7 +19,6 @@ from hourglass.chain.operator_keys import OperatorKeys
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError
-from hourglass.operations.pay.batches import has_claims_contract
 from hourglass.operations.pay.claims import collect, decline_unprofitable, find_unclaimed
 from hourglass.operations.pay.credit import find_vaults, withdraw_credit
 from hourglass.operations.payer import Payer
@@ -201,22 +200,18 @@ class Leaving:
 
     async def _collect_pay(self, departure: Departure, payer: Payer | None, gas_price_wei: int) -> None:
         chain, operator, claims = self.source, self.operator, []
+        if is_simulated_on(chain.chain_id):
+            # A Safe's batch is one transaction. Others can make a claim or a withdrawal revert, which would undo the
+            # departure, so the pay never shares its batch.
+            text = "Run this command again once the Safe has executed this batch, to collect the pay."
+            departure.waits.append(Wait("pay", text))
+            return
         with self.progress.step("Finding the shares"):
             for vault in (vaults := await find_vaults(chain)):
                 claims += await find_unclaimed(vault, operator, await chain.start_block())
         claims = decline_unprofitable(claims, gas_price_wei)
-        # A Safe's batch is one transaction, so a claim that reverts would also undo the departure. So would deploying
-        # `FeeClaims`, which anyone can do first.
-        must_not_revert = is_simulated_on(chain.chain_id)
-        if (
-            must_not_revert
-            and any(claim.share.call for claim in claims)
-            and not await has_claims_contract(chain)
-        ):
-            text = "Run this command again once the Safe has executed this batch, to claim the shares."
-            departure.waits.append(Wait("pay", text))
-        elif payer is not None:
-            claims = await collect(payer, claims, gas_price_wei, must_not_revert)
+        if payer is not None:
+            claims = await collect(payer, claims, gas_price_wei)
             departure.claimed = [claim.share.amount for claim in claims if claim.share.call]
         if declined := sum(claim.share.is_declined for claim in claims):
             self.progress.note(

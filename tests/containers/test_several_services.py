@@ -178,7 +178,7 @@ async def test_a_safe_serves_two_services_from_one_host_is_paid_by_both_and_leav
     start_wei = await firm.balance()
     left = await firm.sign(launch, "avs", "leave", prices.joined["settings"])
     assert left["slashable until"]
-    # The chain has no `FeeClaims`, so the shares are claimed in a batch of their own.
+    # The pay is collected in a batch of its own.
     await firm.sign(launch, "avs", "leave", prices.joined["settings"])
     assert (paid_once_wei := await firm.balance()) > start_wei
     assert (await is_member(launch, prices.joined), await allocation(launch, prices.joined)) == (False, 0)

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 from hourglass.chain.calls import CallContract, Receipt
-from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.operations.payer import Payer
@@ -15,11 +14,6 @@ MIN_CLAIMS_TO_DEPLOY = 8
 """The number of claims whose savings pay for deploying `FeeClaims` on a chain that lacks it."""
 
 
-async def has_claims_contract(chain: EvmChain) -> bool:
-    """Return True if `FeeClaims` is deployed. Raises ChainError."""
-    return await chain.has_code(compute_create2_address(load_contract(CONTRACT).bytecode))
-
-
 async def send_claims(payer: Payer, claims: Sequence[CallContract]) -> list[Receipt]:
     """Send `claim` calls of fee vaults and stream meters, batched through `FeeClaims`.
 
@@ -29,19 +23,16 @@ async def send_claims(payer: Payer, claims: Sequence[CallContract]) -> list[Rece
     return [await payer.send(call, "Claiming") for call in calls]
 
 
-async def batch_claims(
-    payer: Payer, claims: Sequence[CallContract], must_not_revert: bool = False
-) -> tuple[list[CallContract], int]:
+async def batch_claims(payer: Payer, claims: Sequence[CallContract]) -> tuple[list[CallContract], int]:
     """Return the transactions that make these claims, and the gas that deploying `FeeClaims` for them took.
 
-    Anyone can claim a share first, which reverts a direct claim. `FeeClaims` skips such a share, so `must_not_revert`
-    uses it for any number of claims, and needs it to be deployed already. Raises ConfigError or ChainError.
+    Raises ConfigError or ChainError.
     """
     contract, deployment_gas = load_contract(CONTRACT), 0
     address = compute_create2_address(contract.bytecode)
-    if not must_not_revert and len(claims) >= MIN_CLAIMS_TO_DEPLOY:
+    if len(claims) >= MIN_CLAIMS_TO_DEPLOY:
         _, deployment_gas = await payer.deploy(CONTRACT, contract.bytecode)
-    elif not must_not_revert and (len(claims) <= 1 or not await has_claims_contract(payer.chain)):
+    elif len(claims) <= 1 or not await payer.chain.has_code(address):
         return list(claims), 0
     pairs = [(claim.to, claim.data) for claim in claims]
     batches = (pairs[first : first + MAX_BATCH] for first in range(0, len(pairs), MAX_BATCH))

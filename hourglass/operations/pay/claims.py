@@ -98,17 +98,13 @@ async def read_gas_price_wei(chain: EvmChain) -> int:
     return fees.base_fee_wei + fees.priority_fee_wei
 
 
-async def collect(
-    payer: Payer, claims: Sequence[Claim], gas_price_wei: int, must_not_revert: bool = False
-) -> list[Claim]:
+async def collect(payer: Payer, claims: Sequence[Claim], gas_price_wei: int) -> list[Claim]:
     """Send the claims together. Return them, with those declined that would have reverted the batch.
 
     Warns if the gas costs more than the claims pay. Shares in a token have no price in ether, so they get no warning.
     """
     checked = [replace(claim, share=await _simulate(payer, claim.share)) for claim in claims]
-    calls, gas = await batch_claims(
-        payer, [claim.share.call for claim in checked if claim.share.call], must_not_revert
-    )
+    calls, gas = await batch_claims(payer, [claim.share.call for claim in checked if claim.share.call])
     amounts = [claim.share.wei for claim in checked if claim.share.call]
     if calls and None not in amounts:
         gas += sum([await payer.chain.estimate_gas(call, payer.address) for call in calls])

@@ -177,7 +177,7 @@ async def test_a_strangers_claim_does_not_revert_a_safes_departure(
     await complete(launch, chain, joined, await execute(launch, chain))
     await deploy_fee_claims(launch, chain)
     written = await leave(launch, joined, *as_safe)
-    assert written["expected"]["claimed"]
+    assert written["expected"]["claimed"] == written["expected"]["withdrawn"] == []
     (batch,) = written["batches"]
 
     stranger = "--network", joined["settings"], "--key", str(tmp_path / "operator-2.key")
