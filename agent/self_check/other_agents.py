@@ -83,9 +83,8 @@ class DuplicateAgentDetector:
                 listeners = await count()
             except BusError as error:
                 if error.reason is Reason.BUS_DENIED:
-                    return (
-                        counts.shows_duplicate
-                    )  # the subscription attempt will report the missing permission
+                    # The subscription attempt will report the missing permission.
+                    return counts.shows_duplicate
                 log.info("waiting for the bus", reason=error.reason.code, detail=error.detail)
                 counts.quiet_counts = 0
                 await asyncio.sleep(backoff_s)
@@ -96,7 +95,7 @@ class DuplicateAgentDetector:
             if counts.first_seen_at is not None and not was_seen:
                 log.info("waiting for an earlier subscription with this bus key to end")
             self._set_duplicate_detected(counts.shows_duplicate)
-            if counts.quiet_counts > 1:
+            if counts.quiet_counts > (0 if listeners.is_exact else 1):
                 self._set_duplicate_detected(False)
                 return counts.shows_duplicate
             await asyncio.sleep(RETRY_CEILING_S if self.detected and listeners.count else POLL_S)

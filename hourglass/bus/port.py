@@ -44,6 +44,8 @@ class Listeners:
     """A position that advances when the server sends a message to a listener, even over a lost connection."""
     acknowledged: int
     """A position that advances when a listener acknowledges a message, or when a delivered message expires."""
+    is_exact: bool = False
+    """True if `count` never misses a listener. NATS misses one between two of its pull requests."""
 
 
 class Delivery(Protocol):

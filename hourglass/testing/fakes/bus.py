@@ -310,8 +310,8 @@ class MemoryBus:
         await self._wait_until(self._is_connected)
         found = self.hub.find_durable_consumer(stream, durable)
         if found is None:
-            return Listeners(0, 0, 0)
-        return Listeners(len(found.listeners), found.deliveries, found.acknowledgements)
+            return Listeners(0, 0, 0, is_exact=True)
+        return Listeners(len(found.listeners), found.deliveries, found.acknowledgements, is_exact=True)
 
     async def count_by_subject(self, stream: str, pattern: str) -> Counter[str]:
         """Return the number of stored messages on each subject that matches the pattern."""

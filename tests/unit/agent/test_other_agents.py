@@ -158,3 +158,8 @@ async def test_agent_that_the_bus_denies_does_not_wait() -> None:
         raise BusError(Reason.BUS_DENIED)
 
     assert not await DuplicateAgentDetector().wait_until_sole_subscriber(count)
+
+
+def test_agent_starts_at_once_on_a_bus_that_counts_exactly() -> None:
+    """Tests on an in-memory network move the chain's clock as soon as the network is up."""
+    assert start(lambda now: Listeners(0, 0, 0, is_exact=True)).waited_s < 0.01
