@@ -42,6 +42,7 @@ DELETED = (
     "hourglass.extensions",
     "hourglass.devtools",
     # The layers above the core, which import those two.
+    "hourglass.avs",
     "hourglass.cli",
     "hourglass.client",
     "hourglass.operations",

@@ -26,6 +26,7 @@ from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.fees.deployment import VaultDeployment
 from hourglass.chain.fees.streams import StreamId, StreamMeter, StreamRate
+from hourglass.chain.fees.tokens import Currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
@@ -205,7 +206,8 @@ async def test_the_avs_file_sets_a_tick_fee_only_on_a_meter_that_has_one(
     site: Any = SimpleNamespace(
         chain=meter.chain, chain_id=1, timelock=None, addresses={"stream_meter": meter.address}
     )
-    (finding,) = [found async for found in _set_stream_rate(site, FeesConfig(stream_fee_per_tick=7), "wei")]
+    fees, ether = FeesConfig(stream_fee_per_tick=7), Currency(None, "ETH", 18)
+    (finding,) = [found async for found in _set_stream_rate(site, fees, ether)]
     if isinstance(finding, Change):
         await market.world.send(finding.call)
     assert await meter.rate(None) == (StreamRate(0, 0, per_tick=7) if is_set else RATE)
