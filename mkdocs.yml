@@ -138,6 +138,8 @@ nav:
           - reference/metrics.md
           - reference/participation.md
           - reference/bounds.md
+          - reference/stream-readers.md
+          - reference/untrusted-files.md
       - Contracts:
           - Overview: contracts.md
           - Functions: reference/contracts.md
@@ -149,6 +151,7 @@ nav:
       - architecture.md
       - security.md
       - guarantees.md
+      - test-register.md
       - tested.md
       - benchmarks.md
       - compatibility.md

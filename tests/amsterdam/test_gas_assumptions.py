@@ -1,4 +1,4 @@
-"""The fork ends what contracts could assume about gas. Each test is named in docs/guarantees.md with what it holds."""
+"""The fork ends what contracts could assume about gas. docs/test-register.md cites these tests."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -37,7 +37,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, P
 CHECK_NAME = "contract versions"
 UNKNOWN_CODE_ADVICE = (
     "If one of your contracts uses ResultConsumer or StreamProofs, compare it with this release's version: "
-    "docs/contracts.md#earlier-contracts."
+    "docs/upgrade.md#earlier-contracts."
 )
 MAX_CHECKED_WORKFLOWS = 100
 Location = tuple[int, Address]

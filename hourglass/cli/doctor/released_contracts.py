@@ -20,14 +20,12 @@ REDEPLOY_ADVICE = (
     "Run the command that deployed it again, such as `hourglass deploy contracts`. Then move its permissions and "
     "readers, and put the new address in `deliver_to`."
 )
-MOVE_READERS = (
-    "Then move its readers, its gas deposit and `deliver_to`: docs/contracts.md#move-a-guarded-feed."
-)
+MOVE_READERS = "Then move its readers, its gas deposit and `deliver_to`: docs/upgrade.md#move-a-guarded-feed."
 MOVE_SCHEDULES = (
     "Remove `schedules` from the network file, run `hourglass deploy schedules`, and move the schedules: "
-    "docs/contracts.md#move-schedules."
+    "docs/upgrade.md#move-schedules."
 )
-MOVE_VAULT = "Move to a new fee vault: docs/contracts.md#to-a-new-vault."
+MOVE_VAULT = "Move to a new fee vault: docs/upgrade.md#move-to-a-new-vault."
 
 OLD_STATE_MACHINE = Flaw(
     "The contract accepts any number of speculative rounds, and sets no limit on the age of operator tables.",
@@ -81,7 +79,7 @@ UNCAPPED_TIP = Flaw(
 )
 MOMENTARY_LOAD = Flaw(
     "Anyone can raise all prices by starting executions and cancelling them at once.",
-    "Replace the fee vault, then run `hourglass deploy load-pricer`: docs/contracts.md#to-a-new-vault.",
+    "Replace the fee vault, then run `hourglass deploy load-pricer`: docs/upgrade.md#move-to-a-new-vault.",
 )
 CERTAIN_CLAIMS = Flaw(
     "A buyer can insure an execution that must fail, and claim the payout.",
@@ -89,7 +87,7 @@ CERTAIN_CLAIMS = Flaw(
 )
 UNCHECKED_STARTERS = Flaw(
     "The contract lets any account's execution drive a consumer written for Chainlink CRE (`onReport`).",
-    "Run `hourglass deploy deliveries`, and move the consumers: docs/contracts.md#move-deliveries.",
+    "Run `hourglass deploy deliveries`, and move the consumers: docs/upgrade.md#move-deliveries.",
 )
 CANCELLED_ALARM = Flaw(
     'Anyone can suppress a "yes" result by delivering a later "no" result first.', REDEPLOY_ADVICE

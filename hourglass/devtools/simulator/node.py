@@ -120,7 +120,7 @@ class SimulatedNode:
             return
         loop = asyncio.get_running_loop()
         if self.disk.restore_count:
-            # docs/guarantees.md assumes that a node which starts without its journal has an up-to-date endpoint.
+            # The test register assumes that a node which starts without its journal has an up-to-date endpoint.
             self.endpoint_faults.lag = 0
         self.trace.record("started", self.name)
         life = NodeRun(self._on_crash)

@@ -10,11 +10,11 @@ NAMED = re.compile(r"`((?:test|testFuzz|invariant)_\w+|Test\w+)`")
 DEFINED = re.compile(
     r"(?:\b(?:function|def)\s+((?:test|testFuzz|invariant)_\w+)\s*\(|^(Test\w+) = )", re.MULTILINE
 )
+REGISTER = (ROOT / "docs" / "test-register.md").read_text("utf-8")
 
 
-@pytest.mark.parametrize("page", ["security", "guarantees"])
-def test_every_test_that_a_page_names_exists(page: str) -> None:
-    named = set(NAMED.findall((ROOT / "docs" / f"{page}.md").read_text("utf-8")))
+def test_every_test_that_the_register_names_exists() -> None:
+    named = set(NAMED.findall(REGISTER))
     sources = [*(ROOT / "contracts" / "test").rglob("*.sol"), *(ROOT / "tests").rglob("*.py")]
     defined = {
         function or machine
@@ -23,6 +23,20 @@ def test_every_test_that_a_page_names_exists(page: str) -> None:
     }
     assert len(named) > 30
     assert named - defined == set()
+
+
+def test_every_guarantee_of_the_manual_has_a_row_with_a_test_in_the_register() -> None:
+    page = (ROOT / "docs" / "guarantees.md").read_text("utf-8")
+    labels = re.findall(r"^- \W*(\w+)", page, re.MULTILINE)
+    assert len(labels) > 20
+    assert labels == [f"G{number}" for number in range(1, len(labels) + 1)]
+    rows = re.findall(r"^\| \*\*(G\d+)\.\*\* (.*)", REGISTER, re.MULTILINE)
+    assert {label for label, row in rows if NAMED.search(row)} == set(labels)
+
+
+@pytest.mark.parametrize("page", ["security", "guarantees"])
+def test_the_security_pages_leave_test_names_to_the_register(page: str) -> None:
+    assert NAMED.findall((ROOT / "docs" / f"{page}.md").read_text("utf-8")) == []
 
 
 FILE = re.compile(r"`([\w./-]+(?:\.py|\.sol|/))`")

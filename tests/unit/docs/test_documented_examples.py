@@ -148,9 +148,9 @@ def _takes(model: type[BaseModel], settings: Any) -> bool:
 # ── Figures ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_the_gas_that_the_page_of_contracts_names_is_near_what_its_tests_measure() -> None:
+def test_the_gas_in_the_benchmarks_is_near_what_the_contract_tests_measure() -> None:
     measured = json.loads((ROOT / "contracts" / "snapshots" / "gas.json").read_text("utf-8"))
-    page = (ROOT / "docs" / "contracts.md").read_text("utf-8")
+    page = (ROOT / "docs" / "benchmarks.md").read_text("utf-8")
     for row, name in (
         (r"`executeWorkflow`, no payload \| 2", "executeWorkflow, one root phase, no payload"),
         (r"a price \| 1", "submitPhaseResult, starts another, all signed"),

@@ -46,7 +46,7 @@ def test_every_guarantee_cites_a_test_that_ci_runs() -> None:
         for source in (ROOT / "contracts" / "test").rglob("*.t.sol")
         for name in SOLIDITY_TEST.findall(source.read_text("utf-8"))
     }
-    page = (ROOT / "docs" / "guarantees.md").read_text("utf-8")
+    page = (ROOT / "docs" / "test-register.md").read_text("utf-8")
     assert len(list(guarantees(page))) > 200
     assert untested(page, python | solidity) == []
 

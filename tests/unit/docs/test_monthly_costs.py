@@ -133,4 +133,4 @@ def test_measured_gas_matches_its_source() -> None:
         DOCS / "benchmarks.md"
     ).read_text("utf-8")
     for call in ("Scheduled start", "Result", "Delivery"):
-        assert "| {} | {} |".format(*ROWS[call]) in (DOCS / "contracts.md").read_text("utf-8")
+        assert "| {} | {} |".format(*ROWS[call]) in (DOCS / "benchmarks.md").read_text("utf-8")
