@@ -18,6 +18,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
+from hourglass.testing.development_chain import PUBLISH_S
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
@@ -56,6 +57,7 @@ class NetworkDriver:
         except TimeoutError:
             logs = "\n".join(f"── {name}\n{text[-LAST_WORDS:]}" for name, text in self.logs().items())
             pytest.fail(f"waited {self.patience_s:.0f} s for: {what}\n{logs}")
+        await asyncio.sleep(PUBLISH_S)
 
     async def until_ended(self, execution_id: ExecutionId) -> ExecutionStatus:
         """Wait for the end of an execution, and say which.

@@ -21,6 +21,11 @@ START_TIMEOUT_S = 60.0
 RPC_TIMEOUT_S = 60.0
 """The RPC request timeout. It is generous because anvil shares the machine with other tests."""
 POLL_S = 0.2
+PUBLISH_S = 0.05
+"""How long to wait after polling anvil's state, before reading it again. anvil 1.7 exposes a new block's state just
+before it advances the head, and may answer a call that arrives in between with the previous block's state
+(foundry-rs/foundry#16368).
+"""
 REORG_MARGIN_BLOCKS = 16
 """The maximum number of blocks that anvil is expected to mine while a reorg is being performed."""
 

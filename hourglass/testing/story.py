@@ -19,6 +19,7 @@ from typing import Any
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
+from hourglass.testing.development_chain import PUBLISH_S
 from hourglass.workflow.abi_signatures import parse_function_signature as parsed
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
@@ -122,7 +123,8 @@ class LocalChain:
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             while not (returned := await self.call(to, function, *arguments)):
                 await asyncio.sleep(POLL_S)
-            return returned
+        await asyncio.sleep(PUBLISH_S)
+        return returned
 
     async def _request(self, method: str, *parameters: Any) -> Any:
         try:

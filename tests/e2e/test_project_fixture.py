@@ -30,9 +30,9 @@ async def test_board(project_network):
     await project_network.advance("2m")
     execution = await project_network.execute(oracle)
     await execution.ended(timeout_s=60)
-    while await chain.call(BOARD, "updatedAt()(uint64)") == first:
+    while (latest := await chain.call(BOARD, "updatedAt()(uint64)")) == first:
         pass
-    assert await chain.call(BOARD, "updatedAt()(uint64)") >= first + 120
+    assert latest >= first + 120
 """
 
 
