@@ -73,13 +73,20 @@ nav:
       - concepts/glossary.md
   - Guides:
       - For workflow authors:
-          - developers/start-a-project.md
           - developers/write-a-workflow.md
+          - developers/test-a-workflow.md
+          - developers/releases.md
+          - developers/run-a-service.md
+          - developers/start-a-project.md
+          - developers/write-a-service.md
+          - developers/configure-phases.md
+          - developers/conditions.md
+          - developers/combine-observations.md
+          - developers/schedules.md
           - developers/http-and-secrets.md
           - developers/libraries.md
-          - developers/releases.md
+          - developers/manage-releases.md
           - developers/from-a-uv-project.md
-          - developers/run-a-service.md
           - developers/act-on-results.md
           - developers/trust-policies.md
           - developers/keepers.md
@@ -129,6 +136,8 @@ nav:
           - Phase types and limits: reference/phases.md
           - reference/reducers.md
           - Trigger conditions: reference/triggers.md
+          - reference/handlers.md
+          - reference/stream-behaviour.md
           - reference/bundles.md
       - Nodes:
           - reference/commands.md

@@ -134,7 +134,7 @@ This page documents the classes and functions for defining workflows, testing th
 In the examples, `workflow` and `oracle` are `Workflow` objects, and names such as `fetch_price` and `token` stand for
 your own code and addresses. `DefinitionError`, `ConfigError`, `ChainError` and `ExecutionError` are defined in
 `hourglass.errors`. The sized types `Uint8`, `Uint16`, `Uint32`, `Uint64`, `Uint128`, `Uint256` and `Bytes32` are
-described in [Return a dataclass](../developers/write-a-workflow.md#return-a-dataclass).
+described in [Return a dataclass](handlers.md#return-a-dataclass).
 """
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from commands import PATIENCE_S
-from e2e.test_tutorial import TUTORIAL, Terminal
+from e2e.test_tutorial import OWN_CONTRACT, Terminal
 from guides import ROOT, blocks
 
 from hourglass.cli.local.fixed_addresses import compile_if_changed
@@ -41,9 +41,9 @@ async def test_board(project_network):
 def test_fixture_compiles_deploys_and_schedules_without_writing_addresses(tmp_path: Path) -> None:
     (tmp_path / "hourglass-workflow").symlink_to(ROOT)
     terminal = Terminal(tmp_path)
-    for script in blocks(TUTORIAL, "sh")[1:3]:
+    for script in blocks(OWN_CONTRACT, "sh")[:2]:
         terminal.run(script)
-    terminal.save_files(TUTORIAL)
+    terminal.save_files(OWN_CONTRACT)
     contract = terminal.folder / "contracts" / "PriceBoard.sol"
     source = contract.read_text("utf-8")
     contract.write_text(

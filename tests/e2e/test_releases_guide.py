@@ -1,4 +1,4 @@
-"""Runs the authors' guide to releases, with the files and commands taken from the page."""
+"""Runs the authors' guides to writing, testing and publishing, with the files and commands taken from the pages."""
 
 import hashlib
 import json
@@ -12,7 +12,10 @@ from commands import PATIENCE_S
 from e2e.test_tutorial import Terminal, wait_for_output
 from guides import blocks
 
+WRITE = "docs/developers/write-a-workflow.md"
+TEST = "docs/developers/test-a-workflow.md"
 GUIDE = "docs/developers/releases.md"
+MANAGE = "docs/developers/manage-releases.md"
 FORBIDDEN = """
 import os, socket, subprocess
 from hourglass import Context, Workflow
@@ -60,7 +63,7 @@ def add_dependency(project: Path, wheels: Path) -> None:
 
 
 def price_in(output: str) -> int:
-    """Return the result of `agree` that `workflow execute` printed."""
+    """Return the result of the last phase that `workflow execute` printed."""
     (result,) = re.findall(r"^result +([\d,]+)", output, re.MULTILINE)
     return int(result.replace(",", ""))
 
@@ -69,9 +72,13 @@ def price_in(output: str) -> int:
 def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> None:
     terminal, wheels = Terminal(tmp_path), tmp_path / "wheels"
     wheels.mkdir()
-    create, serve, publish, status, upgrade, roll_back, with_dependency, verify = blocks(GUIDE, "sh")
+    (create, validate), (test,), (verify,) = (blocks(page, "sh") for page in (WRITE, TEST, MANAGE))
+    serve, publish, status, upgrade, roll_back, with_dependency = blocks(GUIDE, "sh")
     terminal.run(create)
-    terminal.save_files(GUIDE)
+    terminal.save_files(WRITE)
+    terminal.save_files(TEST)
+    assert "0 errors" in terminal.run(validate)
+    assert "3 passed" in terminal.run(test)
     with terminal.running(f"{serve.strip()} --index {wheels}") as network:
         wait_for_output(network, "handlers +confined")
         assert round(price_in(terminal.run(publish)), -5) == 500_000
@@ -96,7 +103,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
 def test_dev_confines_only_new_projects_also_after_an_edit(is_new: bool, tmp_path: Path) -> None:
     terminal, outside = Terminal(tmp_path), tmp_path / "outside.txt"
     outside.touch()
-    terminal.run(blocks(GUIDE, "sh")[0])
+    terminal.run(blocks(WRITE, "sh")[0])
     if not is_new:
         (terminal.folder / "hourglass.yaml").write_text("workflows: [workflow.py]\n", "utf-8")
     code, source = terminal.folder / "workflow.py", FORBIDDEN.format(outside=str(outside))

@@ -9,6 +9,7 @@ from commands import Shell, local_network, until
 from guides import blocks, done
 
 GUIDE = "docs/developers/streams.md"
+OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
 pytestmark = pytest.mark.timeout(400)  # Ten commands, each a process of its own.
 
 
@@ -27,7 +28,9 @@ def first_value(shell: Shell, line: str) -> dict:
 def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
     serve, *lines = [line for block in blocks(GUIDE, "sh") for line in block.splitlines()]
     assert serve == "hourglass dev --workflow ticker.py"
-    register, execute, look, deploy, register_again, execute_again, look_at_feed, by_hand = lines
+    register, execute, look, deploy_policy, deploy, register_again, execute_again, look_at_feed, by_hand = (
+        lines
+    )
     program = blocks(GUIDE, "python")[0]
     (edited,) = (block for block in blocks(GUIDE, "text") if "deliver_to=" in block)
     (tmp_path / "ticker.py").write_text(program, "utf-8")
@@ -35,11 +38,11 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
         done(shell, register)
         done(shell, execute)
         assert first_value(shell, look)["value"] == "500100"
-        feed = found_in(done(shell, deploy), "feed")
+        policy = found_in(done(shell, deploy_policy.replace("OWNER", OWNER)), "policy")
+        feed = found_in(done(shell, deploy.replace("POLICY", policy)), "feed")
 
         arguments = edited.partition("…, ")[2].strip().replace("0x…", feed)
-        changed = program.replace('keep="latest")', f'keep="latest", {arguments}')
-        shell.file("ticker.py", changed.replace("Workflow\n", "Workflow, moved_by\n", 1))
+        shell.file("ticker.py", program.replace(",\n)\n", f", {arguments}\n"))
         done(shell, register_again)
         execution = json.loads(done(shell, f"{execute_again} -o json"))["execution"]
         until("the price in the feed", lambda: "5001.00" in done(shell, look_at_feed, feed))

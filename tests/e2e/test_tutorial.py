@@ -1,8 +1,9 @@
-"""Runs the tutorial and the Chainlink migration guide, with the files and commands taken from the pages."""
+"""Runs the tutorial and the guides that build on it, with the files and commands taken from the pages."""
 
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -21,6 +22,8 @@ from wheels import copied_source
 from hourglass.runtime.process_group import child_process_group
 
 TUTORIAL = "docs/tutorial.md"
+PRODUCTION = "docs/developers/run-a-service.md"
+OWN_CONTRACT = "docs/developers/write-a-service.md"
 CHAINLINK = "docs/from-chainlink.md"
 FILE_NAME = re.compile(r"(?:#|//) ([\w/]+\.\w+)\n")
 pytestmark = pytest.mark.timeout(10 * PATIENCE_S)
@@ -89,38 +92,49 @@ def wait_for_output(process: subprocess.Popen[str], pattern: str) -> re.Match[st
     pytest.fail(f"the process ended without printing {pattern!r}:\n{output}")
 
 
-def follow_tutorial(terminal: Terminal) -> None:
-    """Run every step after the installation."""
-    _, create, prepare, build, test, serve, inspect, publish = blocks(TUTORIAL, "sh")
+def test_an_authors_own_guarded_consumer_receives_a_price(tmp_path: Path) -> None:
+    (tmp_path / "hourglass-workflow").symlink_to(ROOT)
+    terminal = Terminal(tmp_path)
+    create, prepare, build, test, serve, inspect = blocks(OWN_CONTRACT, "sh")
     terminal.run(create)
     terminal.run(prepare)
-    terminal.save_files(TUTORIAL)
+    terminal.save_files(OWN_CONTRACT)
     terminal.run(build)
     assert "2 passed" in terminal.run(test)
     with terminal.running(serve) as network:
-        expected = re.sub(r"\d+", r"(\\d+)", blocks(TUTORIAL, "text")[-1].strip())
+        expected = re.sub(r"\d+", r"(\\d+)", blocks(OWN_CONTRACT, "text")[-1].strip())
         assert 400_000 < int(wait_for_output(network, expected)[1]) < 600_000
         assert "COMPLETED" in terminal.run(inspect)
-        assert "my-oracle v2 (current)" in terminal.run(publish)
 
 
-def test_tutorial_delivers_a_price_to_the_consumer(tmp_path: Path) -> None:
-    (tmp_path / "hourglass-workflow").symlink_to(ROOT)
-    follow_tutorial(Terminal(tmp_path))
+def follow_production_guide(terminal: Terminal) -> None:
+    """Run the guide's commands, with the running local network in the place of a real one."""
+    select, publish, monitor = blocks(PRODUCTION, "sh")
+    shutil.copy(terminal.folder / ".hourglass" / "network.yaml", terminal.folder)
+    terminal.run(select + publish)
+    assert "my-keeper v2 (current)" in terminal.run(select + "hourglass release status")
+    assert "my-keeper" in terminal.run(select + monitor)
 
 
 @pytest.mark.slow
-def test_tutorial_works_in_a_fresh_installation(tmp_path: Path) -> None:
+def test_a_fresh_installation_runs_the_tutorials_keeper_and_publishes_it(tmp_path: Path) -> None:
+    install, create, serve, inspect, test = blocks(TUTORIAL, "sh")
     copied_source(tmp_path / "hourglass-workflow")
-    Terminal(tmp_path).run(blocks(TUTORIAL, "sh")[0])
-    follow_tutorial(Terminal(tmp_path, tmp_path / ".venv" / "bin"))
+    Terminal(tmp_path).run(install)
+    terminal = Terminal(tmp_path, tmp_path / ".venv" / "bin")
+    terminal.run(create)
+    with terminal.running(serve) as network:
+        wait_for_output(network, re.escape(blocks(TUTORIAL, "text")[0].strip()))
+        assert "COMPLETED" in terminal.run(inspect)
+        assert "An idle month" in terminal.run(test)
+        follow_production_guide(terminal)
 
 
 @pytest.mark.slow
 def test_the_chainlink_functions_port_fulfills_a_request(tmp_path: Path) -> None:
     (tmp_path / "hourglass-workflow").symlink_to(ROOT)
     terminal = Terminal(tmp_path)
-    for script in blocks(TUTORIAL, "sh")[1:3]:
+    for script in blocks(OWN_CONTRACT, "sh")[:2]:
         terminal.run(script)
     terminal.save_files(CHAINLINK)
     project = terminal.folder

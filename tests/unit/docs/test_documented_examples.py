@@ -29,9 +29,13 @@ from hourglass import Workflow
 from hourglass.cli.app import app
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.settings import ProjectConfig
+from hourglass.operations.project.templates import write_project
 
 ROOT = Path(__file__).parents[3]
 PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
+GUIDES = ROOT / "docs" / "developers"
+CONTINUES = {GUIDES / "test-a-workflow.md": GUIDES / "write-a-workflow.md"}
+"""Maps a page to the earlier page whose code it uses."""
 BLOCK = re.compile(r"^ *```([^\n]+)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"# (\w+)\.py\n")
 SETTINGS: tuple[type[BaseModel], ...] = (
@@ -73,8 +77,9 @@ def with_blocks(*marked: str) -> pytest.MarkDecorator:
 @with_blocks("python")
 def test_the_python_of_a_page_runs_as_it_stands_there(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     module = ModuleType("page")
-    for block in blocks(page, "python"):
-        code = compile("\n" * (block.line - 1) + block.text, str(page), "exec")
+    earlier = blocks(CONTINUES[page], "python") if page in CONTINUES else ()
+    for block in (*earlier, *blocks(page, "python")):
+        code = compile("\n" * (block.line - 1) + block.text, str(block.page), "exec")
         exec(code, module.__dict__)
         if (named := FILE.match(block.text)) is not None:
             file = ModuleType(named[1])
@@ -96,13 +101,22 @@ def test_what_a_page_marks_as_python_is_python(page: Path) -> None:
         compile(block.text, str(block), "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
 
 
-def test_the_guide_for_authors_shows_every_decorator_and_a_network_in_a_test() -> None:
-    guide = ROOT / "docs" / "developers" / "write-a-workflow.md"
-    shown = "".join(block.text for block in blocks(guide, "python"))
+def test_the_guides_for_authors_show_every_decorator_and_a_network_in_a_test() -> None:
+    pages = ("write-a-workflow.md", "configure-phases.md", "conditions.md", "test-a-workflow.md")
+    shown = "".join(block.text for page in pages for block in blocks(GUIDES / page, "python"))
     for one in ("immediate", "coordination", "continuous", "conditional", "aggregation", "combine"):
         assert f".{one}(" in shown
     assert "async def test_" in shown
     assert "memory_network(" in shown
+
+
+def test_the_tutorial_quotes_the_files_of_the_keeper_template(tmp_path: Path) -> None:
+    project, tutorial = tmp_path / "my-keeper", ROOT / "docs" / "tutorial.md"
+    write_project(project, "keeper")
+    (workflow,), (settings,) = blocks(tutorial, "python"), blocks(tutorial, "yaml")
+    assert (project / "workflow.py").read_text("utf-8").endswith(workflow.text)
+    declared = yaml.safe_load((project / "hourglass.yaml").read_text("utf-8"))
+    assert yaml.safe_load(settings.text).items() <= declared.items()
 
 
 # ── Commands ──────────────────────────────────────────────────────────────────────────────────────────
