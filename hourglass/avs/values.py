@@ -1,21 +1,17 @@
 """Value types of the AVS file and the invitation."""
 
-import re
 from decimal import Decimal
-from fractions import Fraction
 from typing import Annotated, Literal
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
-from hourglass.common.amounts import ETHER_DECIMALS, format_units
+from hourglass.common.amounts import ETHER_DECIMALS, format_units, parse_with_unit
 from hourglass.errors import DefinitionError
 from hourglass.settings.types import ChecksummedAddress
 from hourglass.workflow.identifiers import ZERO_ADDRESS, strip_chain_prefix
 from hourglass.workflow.phase_arguments import parse_threshold
 
-UNITS = {"wei": 1, "gwei": 10**9, "ether": 10**18}
-AMOUNT = re.compile(r"(\d{1,40}(?:\.\d{1,40})?) ?(wei|gwei|ether)")
 Curve = Literal["bn254", "ecdsa"]
 CURVE_TYPES: dict[Curve, int] = {"ecdsa": 1, "bn254": 2}
 """The values of EigenLayer's `CurveType`. Zero means that an operator set has no curve yet."""
@@ -24,13 +20,12 @@ CURVE_TYPES: dict[Curve, int] = {"ecdsa": 1, "bn254": 2}
 def _parse_amount(value: object) -> object:
     if isinstance(value, int) and not isinstance(value, bool):
         return value
-    matched = AMOUNT.fullmatch(value) if isinstance(value, str) else None
-    amount = Fraction(matched[1]) * UNITS[matched[2]] if matched else None
-    if amount is None or amount.denominator != 1:
+    amount = parse_with_unit(value) if isinstance(value, str) else None
+    if amount is None:
         raise ValueError(
             "expected a whole number of the smallest unit, or an amount like 0.001 ether or 5 gwei"
         )
-    return int(amount)
+    return amount
 
 
 def _parse_threshold(value: str | int) -> int:

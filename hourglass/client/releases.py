@@ -3,7 +3,7 @@
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,9 +30,10 @@ class Rollout:
         project: The label that groups the project's releases.
         registrations: Each workflow's version that runs the release, by workflow name. Empty only if the client did
             not wait, and a quorum or a trust policy is not ready yet.
-        schedules: The addresses of the declared schedules, if `deposit` was given.
+        schedules: The addresses of the declared schedules, if `deposit` or `funding.schedules` was given.
         remaining: Sentences that say what is left to do, such as an execution that continues on its old version.
             Empty if the rollout is complete.
+        feeds: The address of each feed that `hourglass.yaml` declares and that exists, by name and chain ID.
     """
 
     digest: str
@@ -40,6 +41,7 @@ class Rollout:
     registrations: Mapping[str, Registration]
     schedules: tuple[str, ...]
     remaining: tuple[str, ...]
+    feeds: Mapping[tuple[str, int], str] = field(default_factory=dict)
 
 
 class ReleaseMethods(ABC):
@@ -72,6 +74,8 @@ class ReleaseMethods(ABC):
         policies, and registers them once a stake quorum is ready. Running streams move to the new versions without a
         gap. The creator's executions that are still watching, with `watch` or `until`, are cancelled and restarted on
         them. After an error or an interruption, call the method again to resume.
+
+        The `feeds` and `funding` of `hourglass.yaml` are applied without a prompt, including their deposits.
 
         The project's files are executed in this process, as they are on disk now. The bundle becomes public, and is
         uploaded even inside `as_safe`. The client must come from `from_network`.
@@ -217,4 +221,5 @@ def _finish(switch: "Switch", options: "SwitchOptions", progress: Progress) -> R
     for text in remaining:
         progress.note(text)
     schedules = tuple(str(schedule.address) for schedule in switch.schedules)
-    return Rollout(digest, switch.project, dict(switch.registrations), schedules, tuple(remaining))
+    feeds = {(feed.name, feed.chain_id): str(feed.address) for feed in switch.declared.feeds}
+    return Rollout(digest, switch.project, dict(switch.registrations), schedules, tuple(remaining), feeds)

@@ -1,9 +1,20 @@
 """Converts amounts between the smallest unit and decimal numbers, without floating-point error or exponents."""
 
+import re
 from decimal import Decimal
+from fractions import Fraction
 
 ETHER_DECIMALS, GWEI_DECIMALS = 18, 9
 WEI_PER_ETHER, WEI_PER_GWEI = 10**18, 10**9
+UNITS = {"wei": 1, "gwei": WEI_PER_GWEI, "ether": WEI_PER_ETHER}
+AMOUNT = re.compile(r"(\d{1,40}(?:\.\d{1,40})?) ?(wei|gwei|ether)")
+
+
+def parse_with_unit(text: str) -> int | None:
+    """Return the wei of an amount such as `0.5 ether`, or None if it has no unit or is a fraction of a wei."""
+    matched = AMOUNT.fullmatch(text)
+    amount = Fraction(matched[1]) * UNITS[matched[2]] if matched else None
+    return None if amount is None or amount.denominator != 1 else int(amount)
 
 
 def format_units(amount: int, decimals: int, digits: int | None = None) -> str:

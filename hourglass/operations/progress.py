@@ -45,6 +45,10 @@ class Progress:
     def mark_rerun_safe(self) -> None:
         """Record that a second run of the operation will not repeat the last mined call."""
 
+    def resumable(self) -> AbstractContextManager[None]:
+        """Return a context manager that encloses calls of which a second run repeats none."""
+        return nullcontext()
+
     async def during(self, label: str, work: Awaitable[T]) -> T:
         """Await `work` as a step."""
         with self.step(label):

@@ -11,6 +11,8 @@ DEFAULT_SAFE_FOLDER = Path(".hourglass/batches")
 class _Simulated(Protocol):
     caveats: list[str]
 
+    def start_later_part(self, caveat: str) -> None: ...
+
 
 simulated_chains: ContextVar[Mapping[int, _Simulated] | None] = ContextVar("simulated_chains", default=None)
 """The chains on which the current task's `Simulation` has calls, or None outside a simulation."""
@@ -25,6 +27,12 @@ def add_caveat(chain_id: int, text: str) -> None:
     """Add a warning for the signers to the batch that the operation has started on a chain, if there is one."""
     if chain := (simulated_chains.get() or {}).get(chain_id):
         chain.caveats.append(text)
+
+
+def start_later_part(chain_id: int, caveat: str) -> None:
+    """Put the following calls on a chain into a separate transaction, if the operation has a batch there."""
+    if chain := (simulated_chains.get() or {}).get(chain_id):
+        chain.start_later_part(caveat)
 
 
 def is_simulated_on(chain_id: int) -> bool:

@@ -70,6 +70,11 @@ NORMALIZED_SUFFIXES = (".py", ".pyi", ".json", ".yaml", ".yml", ".toml")
 must be the same on every machine.
 """
 
+DEPLOYMENT_SECTIONS = re.compile(rb"(?m)^(?:feeds|funding):.*\n?(?:(?:[ \t].*)?\n|[ \t].*)*")
+"""The sections of `hourglass.yaml` that a bundle omits. No operator reads them, and a changed limit or a new feed must
+not need the operators' review and the policies' delay.
+"""
+
 _ALWAYS_OMITTED, _OMITTED_BY_DEFAULT = Patterns(ALWAYS_OMITTED), Patterns(OMITTED_BY_DEFAULT)
 
 
@@ -202,4 +207,5 @@ def _normalized(path: str, content: bytes) -> bytes:
     # A NUL byte indicates UTF-16 or binary data, which Git does not convert either.
     if not path.lower().endswith(NORMALIZED_SUFFIXES) or b"\0" in content:
         return content
-    return content.replace(b"\r\n", b"\n")
+    content = content.replace(b"\r\n", b"\n")
+    return DEPLOYMENT_SECTIONS.sub(b"", content) if path == PROJECT else content

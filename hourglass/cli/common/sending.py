@@ -5,8 +5,8 @@ If the command later fails, the user is shown which transactions were already mi
 """
 
 import logging
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 
 from hourglass.chain.call_descriptions import summarize_call
 from hourglass.chain.calls import Call, Receipt, SigningAccount
@@ -78,6 +78,15 @@ class CommandProgress(TerminalProgress):
     def mark_rerun_safe(self) -> None:
         """Treat the last mined call like one of `RERUN_SAFE_FUNCTIONS`."""
         self._mined[-1:] = [(text, True) for text, _ in self._mined[-1:]]
+
+    @contextmanager
+    def resumable(self) -> Iterator[None]:
+        """Treat the calls that are mined in the block like those of `RERUN_SAFE_FUNCTIONS`."""
+        first = len(self._mined)
+        try:
+            yield
+        finally:
+            self._mined[first:] = [(text, True) for text, _ in self._mined[first:]]
 
     def summary(self) -> str:
         """Summarize the transactions mined so far, for display after an error. Empty if there are none."""

@@ -1,21 +1,16 @@
 """`hourglass gas`: manages the deposit that reimburses feed updates and destination-chain deliveries."""
 
 import math
-from collections.abc import Sequence
 from typing import Annotated, Any
 
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.gas_deposits import (
-    CONTRACT,
     EARLIER_GAS_DEPOSITS,
     GAS_DEPOSITS,
-    MAX_RELAYERS,
     WHOLE_BALANCE,
     GasDeposits,
-    build_call,
 )
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.amounts import parse_ether_to_wei
@@ -26,6 +21,14 @@ from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import GWEI_DECIMALS, WEI_PER_GWEI, format_gwei, to_wei
+from hourglass.operations.gas_deposits import (
+    DEFAULT_FEED_INTERVAL_S,
+    DEFAULT_GAS_PRICE_GWEI,
+    DEFAULT_MAX_GAS,
+    check_relayers,
+    send_to_deposits,
+    warn_about_unfunded_relayers,
+)
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -37,9 +40,6 @@ ChainOption = Annotated[
     int | None,
     typer.Option(help="The ID of a destination chain in the network file. Default: the source chain."),
 ]
-DEFAULT_GAS_PRICE_GWEI = 20
-DEFAULT_MAX_GAS = 1_000_000
-DEFAULT_FEED_INTERVAL_S = 60
 DELIVERIES = "deliveries"
 """The TARGET argument that stands for a destination chain's RemoteDeliveries contract."""
 AGGREGATORS, ANYONE = "aggregators", "anyone"
@@ -64,7 +64,7 @@ async def deposit(
     sponsor, wei = context.address(to), parse_ether_to_wei(amount)
     payer = await _payer(context, chain)
     deposits = await GasDeposits.of_sponsor(payer.chain, sponsor)
-    await _send(payer, deposits.address, "deposit", sponsor, value_wei=wei)
+    await send_to_deposits(payer, deposits.address, "deposit", sponsor, value_wei=wei)
     await _show(payer.chain, sponsor, output)
 
 
@@ -106,10 +106,10 @@ async def limit(
         # Terms that exist always have a gas price.
         relayers = before.relayers if before.max_gas_price else await _choose_relayers(context, [AGGREGATORS])
     terms = wei, price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI, relayers
-    await _send(payer, deposits.address, "setTerms", *terms)
+    await send_to_deposits(payer, deposits.address, "setTerms", *terms)
     await _show(payer.chain, payer.address, output)
     if wei and payer.chain.chain_id != context.network.chain.chain_id:
-        await _warn_about_unfunded_relayers(payer.chain, relayers)
+        await warn_about_unfunded_relayers(payer, relayers)
 
 
 @app.command()
@@ -155,7 +155,7 @@ async def cover(
     if interval_s is None:
         interval_s = before.interval_s if before.max_gas or address == deliveries else DEFAULT_FEED_INTERVAL_S
     gas = (before.max_gas or DEFAULT_MAX_GAS) if max_gas is None else max_gas
-    await _send(payer, deposits.address, "setTarget", address, gas, interval_s)
+    await send_to_deposits(payer, deposits.address, "setTarget", address, gas, interval_s)
     await _show(payer.chain, payer.address, output)
 
 
@@ -207,7 +207,9 @@ async def withdraw(
     for contract, balance in balances.items():
         if part := min(wei, balance):
             # Relayers may be paid meanwhile, so the whole balance is not named as an amount.
-            await _send(payer, contract, "withdraw", WHOLE_BALANCE if amount is None else part, recipient)
+            await send_to_deposits(
+                payer, contract, "withdraw", WHOLE_BALANCE if amount is None else part, recipient
+            )
             wei -= part
     await _show(payer.chain, payer.address, output)
 
@@ -226,17 +228,21 @@ async def move(context: AccountContext, chain: ChainOption = None, output: Outpu
     account = await earlier.account(payer.address)
     if in_use.address == earlier.address:
         for address, target in (await earlier.targets(payer.address)).items():
-            await _send(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
+            await send_to_deposits(
+                payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s
+            )
         # Aggregators switch to the new contract once it has the terms.
-        await _send(payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers)
+        await send_to_deposits(
+            payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers
+        )
     if account.has_terms:
         # Otherwise ether that arrives there later is spent on terms that `gas limit` no longer changes.
-        await _send(payer, earlier.address, "setTerms", 0, 0, ())
+        await send_to_deposits(payer, earlier.address, "setTerms", 0, 0, ())
     earlier = GasDeposits(payer.chain, await payer.chain.head(), EARLIER_GAS_DEPOSITS)
     if balance := (await earlier.account(payer.address)).balance:
         # Relayers are still paid while a Safe's owners sign the batch, so an exact amount would revert.
-        await _send(payer, earlier.address, "withdraw", WHOLE_BALANCE, payer.address)
-        await _send(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
+        await send_to_deposits(payer, earlier.address, "withdraw", WHOLE_BALANCE, payer.address)
+        await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
     await _show(payer.chain, payer.address, output)
 
 
@@ -247,35 +253,11 @@ async def _choose_relayers(context: Context, given: list[str]) -> tuple[Address,
     accounts = [parse_address_argument(text) for text in given if text != AGGREGATORS]
     if AGGREGATORS in given:
         accounts += await (await context.chain()).aggregators()
-    relayers = tuple(dict.fromkeys(accounts))
-    if len(relayers) > MAX_RELAYERS:
-        raise invalid_config_error(
-            f"A gas deposit pays at most {MAX_RELAYERS} relayers, not {len(relayers)}: choose them with --relayer."
-        )
-    return relayers
-
-
-async def _warn_about_unfunded_relayers(chain: EvmChain, relayers: Sequence[Address]) -> None:
-    """Name the relayers without ether. An aggregator may use an account on this chain that no contract lists."""
-    head = await chain.head()
-    if unfunded := [str(relayer) for relayer in relayers if not await chain.balance_at(relayer, head)]:
-        print_note(
-            f"! These relayers have no ether on chain {chain.chain_id}: {', '.join(unfunded)}. An aggregator that "
-            f"uses another account there is not paid. List that account too: `--relayer {AGGREGATORS} --relayer 0x…`."
-        )
+    return check_relayers(accounts)
 
 
 async def _payer(context: Context, chain: int | None) -> Payer:
     return await context.payer(None if chain == context.network.chain.chain_id else chain)
-
-
-async def _send(
-    payer: Payer, contract: Address, function: str, *arguments: object, value_wei: int = 0
-) -> None:
-    """Call the contract, and first deploy it if this chain lacks it. Ether sent to an empty address would be lost."""
-    if contract == GAS_DEPOSITS:
-        await payer.deploy(CONTRACT, load_contract(CONTRACT).bytecode)
-    await payer.send(build_call(contract, function, *arguments, value_wei=value_wei))
 
 
 async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:

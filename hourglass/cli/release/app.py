@@ -145,6 +145,7 @@ async def publish(
     skip_policies: SkipPoliciesOption = False,
     trigger_source: TriggerSourcesOption = None,
     max_fee: MaxFeeOption = None,
+    yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
     """Publish the project's code to operators, and switch its workflows to it once a stake quorum is ready.
@@ -156,6 +157,9 @@ async def publish(
 
     If consumers have trust policies, the new definitions are proposed to them on every chain, and registered only after
     the policies' delays. The command says when they end, and exits at once if that is later than --timeout.
+
+    If hourglass.yaml declares `feeds` or `funding`, the command first shows what they lack on each chain and asks for
+    confirmation. After the registration, it deploys, connects and funds them. It pays each deposit only once.
 
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
     wait times out, and with 1 if the replacement of an execution cannot start.
@@ -176,6 +180,7 @@ async def publish(
         mirrors=mirror or (),
         deposit=deposit,
         renewal_deposit=renewal_deposit,
+        confirm=lambda: require_consent("Publish, and apply this plan?", yes),
     )
     show_switch(switch, output)
     raise typer.Exit(switch_exit_code(switch, options))

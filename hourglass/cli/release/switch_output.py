@@ -39,6 +39,10 @@ def show_switch(switch: Switch, output: Format) -> None:
                 fields[f"waiting executions {state}"] = count
         if switch.schedules:
             fields["schedules"] = ", ".join(str(schedule.address) for schedule in switch.schedules)
+        for feed in switch.declared.feeds:
+            fields[f"feed {feed.name} on chain {feed.chain_id}"] = str(feed.address)
+        if switch.declared.started:
+            fields["started"] = ", ".join(f"0x{execution.hex()}" for execution in switch.declared.started)
         show_record(output, fields)
     for text in switch.remaining_steps():
         print_note(text)
@@ -65,6 +69,20 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
         "streams": [_move_row(step) for step in switch.handovers],
         "waiting executions": [_move_row(step) for step in switch.restarts],
         "schedules": [schedule_row(schedule.overview) for schedule in switch.schedules],
+        "plan": [
+            {"chain id": step.chain_id, "step": step.description, "wei": str(step.wei)}
+            for step in switch.declared.steps
+        ],
+        "feeds": [
+            {
+                "name": feed.name,
+                "chain id": feed.chain_id,
+                "feed": str(feed.address),
+                "policy": str(feed.policy),
+            }
+            for feed in switch.declared.feeds
+        ],
+        "started": [f"0x{execution.hex()}" for execution in switch.declared.started],
     }
 
 

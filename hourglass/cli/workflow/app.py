@@ -163,6 +163,7 @@ async def register(
     from hourglass.cli.common.findings import print_warnings
     from hourglass.cli.workflow.serving_operators import check_serving_operators
     from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
+    from hourglass.operations.declared.connected import keep_declared_feeds
     from hourglass.operations.policies.admission import AdmissionPendingError, resume_advice
     from hourglass.operations.project.changes import review_contracts
     from hourglass.operations.registration import register
@@ -179,6 +180,7 @@ async def register(
     payer = await context.payer()
     if not without_release:
         definition = await definition_to_register(payer.chain, network.chain, payer.address, definition)
+    definition = await keep_declared_feeds(payer, workflow, definition)
     deliveries = await deliveries_client_or_none(definition, payer.chain, network.chain)
     deliveries_address = None if deliveries is None else deliveries.address
     print_warnings(

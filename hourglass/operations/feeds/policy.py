@@ -54,11 +54,11 @@ async def deploy_trust_policy(
     first = (
         workflow if terms.release is None else await _version_with_release(source, workflow, terms.release)
     )
-    rules = _choose_rules(terms, first)
-    _check_rules(rules, first)
+    rules = choose_rules(terms, first)
+    check_rules(rules, first)
     await require_safe_starters(source, terms.starters, progress)
     accounts = PolicyAccounts(
-        await _require_guard(site.target, site.destination_id),
+        await require_guard(site.target, site.destination_id),
         terms.owner,
         await _choose_proposer(source, first.creator, terms.proposer, site.destination_id)
         if terms.delay_s
@@ -78,7 +78,8 @@ async def deploy_trust_policy(
     return await site.deploy("TrustPolicy", policy_creation_code(accounts, rules, first.definition)), first
 
 
-def _choose_rules(terms: PolicyTerms, first: RegisteredWorkflow) -> PolicyRules:
+def choose_rules(terms: PolicyTerms, first: RegisteredWorkflow) -> PolicyRules:
+    """Return the rules, with those that the terms leave out taken from the first version."""
     phases = first.definition.phases
     used = (first.operator_set(PhaseIndex(index)) for index in range(len(phases)))
     return PolicyRules(
@@ -92,7 +93,7 @@ def _choose_rules(terms: PolicyTerms, first: RegisteredWorkflow) -> PolicyRules:
     )
 
 
-def _check_rules(rules: PolicyRules, first: RegisteredWorkflow) -> None:
+def check_rules(rules: PolicyRules, first: RegisteredWorkflow) -> None:
     """Raise ConfigError if the constructor would revert. The CREATE2 factory would hide its reason."""
     if not 1 <= rules.min_threshold <= FULL_STAKE_BPS:
         raise invalid_config_error(
@@ -147,7 +148,7 @@ async def _version_with_release(
     return next(iter(found.values()))
 
 
-async def _require_guard(payer: Payer, on_chain: int | None) -> Address:
+async def require_guard(payer: Payer, on_chain: int | None) -> Address:
     """Return the guard of the deliveries contract on the payer's chain. Raises ConfigError if it has none."""
     config = payer.network.chain
     deliveries = config.deliveries if on_chain is None else config.state_machine

@@ -62,7 +62,7 @@ async def deploy_stream_feed(
     price_id: bytes = bytes(WORD_BYTES),
 ) -> StreamFeed:
     """Deploy a feed for a stream of single values. Raises ConfigError or ChainError."""
-    _check_format(registered.definition.phases[index], has_policy=options.policy is not None)
+    check_format(registered.definition.phases[index], has_policy=options.policy is not None)
     name = "StreamFeed" if options.policy is None else "GuardedStreamFeed"
     labels = price_id, description or registered.definition.name
     return await _deploy_feed(site, registered, index, options, name, options.decimals, *labels)
@@ -138,7 +138,7 @@ async def _deploy_feed(
     return StreamFeed(deployed, stream_phase.name, *limits)
 
 
-def _check_format(phase: PhaseDefinition, has_policy: bool) -> None:
+def check_format(phase: PhaseDefinition, has_policy: bool) -> None:
     """Raise ConfigError if the feed could not verify the stream's values."""
     if stream_format_of(phase.metadata) is StreamFormat.KEYED:
         raise invalid_config_error(f"{phase.name!r} is a keyed stream: use `hourglass deploy keyed-feed`.")

@@ -75,7 +75,8 @@ def policy_code(config: PolicyConfig, references: References) -> bytes:
     delay_s = LOCAL_DELAY_S if is_local else whole_seconds(config.delay)
     sets = tuple(OperatorSetId(avs, number) for number in config.operator_sets)
     threshold = parse_threshold(config.threshold, "threshold")
-    rules = PolicyRules(avs, sets, threshold, config.min_stake or 0, delay_s, default_overlap_s(delay_s))
+    times = delay_s, default_overlap_s(delay_s)
+    rules = PolicyRules(avs, sets, threshold, config.min_stake or 0, *times, config.allow_trigger_sources)
     # Nobody starts executions from the zero address. Listing it takes the choice of starters from the creator.
     starters = [creator if is_local else ZERO_ADDRESS] if config.list_starters else []
     accounts = PolicyAccounts(guard, owner, creator, starters)

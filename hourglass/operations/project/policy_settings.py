@@ -21,15 +21,19 @@ class PolicyConfig(StrictModel):
     threshold: str = "66.67%"
     """The lowest threshold of any phase."""
     min_stake: int | None = Field(default=None, ge=0, lt=2**256)
-    """The lowest `required_stake` of any phase. Required on a real network, where 0 explicitly accepts any stake."""
+    """The lowest `required_stake` of any phase. On a real network, 0 explicitly accepts any stake. `deploy contracts`
+    requires the setting there, and `release publish` defaults to the workflow's lowest.
+    """
     delay: str = "2d"
-    """The time from a version's proposal to its admission, in which the guardian can veto it. It also applies to the
-    first version. On a local network it is one second.
+    """The time from a version's proposal to its admission, in which the guardian can veto it. With `deploy
+    contracts`, it also applies to the first version, and on a local network it is one second.
     """
     list_starters: bool = False
     """Accept only the schedules and accounts that the policy's owner lists. A consumer that accepts any payload, such
     as that of an event, needs this. On a local network, the creator and its schedules are listed automatically.
     """
+    allow_trigger_sources: bool = False
+    """Admit phases that the creator's trigger sources fire, with their data."""
 
     @field_validator("threshold")
     @classmethod

@@ -10,6 +10,8 @@ from typing import Annotated, Any
 from pydantic import Field, model_validator
 
 from hourglass.operations.project.dev_settings import DevConfig
+from hourglass.operations.project.feed_settings import FeedConfig
+from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
 from hourglass.project.trusted_files import require_trusted_owner
@@ -36,8 +38,13 @@ class ProjectConfig(StrictModel):
     """
     owners: dict[int, ChecksummedAddress] = Field(default={})
     """The owner of the policies on each chain, by chain ID. Use a multisig or a timelock, not the creator's key. On a
-    local network, the owner is the creator.
+    local network, the owner is the creator. For a policy that `release publish` deploys, the default is the guard's
+    owner.
     """
+    feeds: dict[str, FeedConfig] = Field(default={})
+    """The feeds that `hourglass release publish` deploys and connects to every release, by name."""
+    funding: FundingConfig = Field(default_factory=FundingConfig)
+    """The deposits that `hourglass release publish` pays once, and their limits."""
     contracts: dict[str, ContractSpec] = Field(default={})
     """The project's contracts in deployment order. Each key is the name that workflow code uses, and each value lists
     the Solidity contract and its constructor arguments. In arguments, $NAME is the address of an earlier contract,
@@ -63,6 +70,9 @@ class ProjectConfig(StrictModel):
     def _check_policy_names(self) -> "ProjectConfig":
         if shared := self.policies.keys() & {*self.all_contracts, *self.destination_contracts}:
             raise ValueError(f"{min(shared)} names both a policy and a contract: rename one of them")
+        for name, feed in self.feeds.items():
+            if feed.policy not in self.policies:
+                raise ValueError(f"the feed {name} names the policy {feed.policy!r}: add it to `policies`")
         return self
 
     @property

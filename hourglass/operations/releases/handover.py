@@ -22,7 +22,7 @@ from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.network_config import read_access_token
 from hourglass.operations.payer import Payer
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
-from hourglass.operations.safe_mode import is_simulated
+from hourglass.operations.safe_mode import is_simulated, start_later_part
 from hourglass.operations.starting import start
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
@@ -104,6 +104,20 @@ class StreamMover:
     async def list_running(self) -> list[RunningStream]:
         """Return the running streams that the registration of another version would affect."""
         return [stream async for stream in self._running_streams(even_if_all_latest=True)]
+
+    async def is_serving(self, payload: bytes) -> bool:
+        """Return True if an execution with this payload runs, or waits for its alarm, on a recent version."""
+        chain = self.payer.chain
+        async for _, event in recent_starts(
+            chain, await recent_versions(chain, self.latest), self.payer.progress
+        ):
+            if (
+                event.payload == payload
+                and await is_running(chain, event.execution_id)
+                and await self._classify(event.initiator)
+            ):
+                return True
+        return False
 
     async def _running_streams(self, even_if_all_latest: bool = False) -> AsyncIterator[RunningStream]:
         chain, latest = self.payer.chain, self.latest
@@ -225,8 +239,8 @@ async def hand_over_streams(
     if not moving:
         return outcomes
     if is_simulated():
-        # Operators cannot serve an execution that exists only in the batch. The next run cancels the old ones.
-        detail = "run this command again after the Safe has executed the batch, to cancel it"
+        # Operators cannot serve an execution that exists only in the batch. See `batch_cancellations`.
+        detail = "the batch's last part cancels it. Execute that part once the new version has values"
         return outcomes + [
             Handover(old.execution_id, "kept", new, detail) for _, pairs in moving for old, new in pairs
         ]
@@ -242,7 +256,7 @@ async def hand_over_streams(
     for (_, pairs), live in zip(moving, live_payloads, strict=True):
         for old, new in pairs:
             if old.payload in live:
-                await _cancel(payer, old)
+                await _cancel(payer, old.execution_id)
                 outcomes.append(Handover(old.execution_id, "replaced", new))
             else:
                 detail = f"no aggregator in the network file served a value of its replacement within {timeout_s:g} s"
@@ -250,7 +264,25 @@ async def hand_over_streams(
     return outcomes
 
 
-async def _cancel(payer: Payer, old: WorkflowExecutionStarted) -> None:
-    if await is_running(payer.chain, old.execution_id):
-        await cancel(payer.chain, payer.sender, old.execution_id)
+async def batch_cancellations(payer: Payer, handovers: Sequence[Handover]) -> None:
+    """End a Safe's batch with a separate transaction that cancels the streams which the batch replaces.
+
+    The owners can sign both transactions in one round. An old stream still runs until somebody executes the second,
+    and an old stream that has ended by then cannot revert the registration. Call this after all other calls.
+    """
+    replaced = [step.old for step in handovers if step.state == "kept" and step.new is not None]
+    if replaced:
+        start_later_part(
+            payer.chain.chain_id,
+            "This part cancels the old streams. Sign it with the earlier parts, but execute it only once "
+            "`hourglass stream WORKFLOW --once` prints a value of the new version. If none comes, or if an old stream "
+            "has ended by then, reject this part and run the command again.",
+        )
+    for old in replaced:
+        await _cancel(payer, old)
+
+
+async def _cancel(payer: Payer, old: ExecutionId) -> None:
+    if await is_running(payer.chain, old):
+        await cancel(payer.chain, payer.sender, old)
         payer.progress.mark_rerun_safe()

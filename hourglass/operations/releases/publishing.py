@@ -1,4 +1,6 @@
-"""Publishes a project: builds its bundle, uploads and announces it, and switches its workflows to it."""
+"""Publishes a project: builds its bundle, uploads and announces it, switches its workflows to it, and
+applies its declarations.
+"""
 
 import re
 from collections.abc import Sequence
@@ -22,11 +24,13 @@ from hourglass.errors import BusError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.operations.aggregator_features import check_aggregators
+from hourglass.operations.declared.project import Confirm, Declarations
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases.building import build_project
 from hourglass.operations.releases.checking import check_bundle
+from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import require_releases, short_digest
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
@@ -58,6 +62,7 @@ async def publish_project(
     deposit: str | None = None,
     renewal_deposit: str | None = None,
     isolates_imports: bool = False,
+    confirm: Confirm | None = None,
 ) -> Switch:
     """Publish the project in this folder. Steps that an earlier run completed are skipped.
 
@@ -71,6 +76,7 @@ async def publish_project(
         deposit: The ether for each schedule that the workflows declare, or None to create no schedules.
         renewal_deposit: The ether for the renewal account, which is paid once, with a stream's new schedule.
         isolates_imports: Load the project's files again. A process that may have imported them earlier needs this.
+        confirm: Gets consent to the plan for the project's `feeds` and `funding`. With None, the plan is only reported.
 
     Raises:
         ConfigError: An option or setting is invalid, the state machine would reject a workflow, or a scheduled stream
@@ -82,6 +88,11 @@ async def publish_project(
     """
     payer = replace(payer, project=folder)
     check_mirrors(mirrors)
+    declares_schedules = load_project(folder).funding.schedules is not None
+    if declares_schedules and deposit is not None:
+        raise invalid_config_error(
+            "hourglass.yaml has `funding.schedules`, which replaces --deposit: remove one of them."
+        )
     limits = None if deposit is None else parse_limits(payer.network, deposit, None, None)
     renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
     releases = await require_releases(payer.chain, payer.network.chain)
@@ -123,13 +134,22 @@ async def publish_project(
     for workflow, definition in zip(workflows, definitions, strict=True):
         declared = WorkflowStartRules.from_workflow(workflow)
         await check_schedules(
-            payer, definition, declared, creates_declared=limits is not None, force=options.force
+            payer,
+            definition,
+            declared,
+            creates_declared=limits is not None or declares_schedules,
+            force=options.force,
         )
         await announce_restarts(payer, definition)
+    declarations = Declarations(payer, folder, workflows, definitions, options.max_fee, confirm)
+    switch.declared, definitions = await declarations.review()
     async with open_bus(payer, options) as bus:
         await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
         await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
         await switch_to(payer, bus, switch, definitions, options)
+    if switch.registrations:
+        switch.declared = await declarations.apply()
+        switch.schedules += switch.declared.schedules
     for workflow in workflows if switch.registrations else ():
         starts = WorkflowStartRules.from_workflow(workflow)
         if starts and limits is not None:
@@ -140,6 +160,7 @@ async def publish_project(
             created = await creator.create(starts, renewal_deposit_wei=requested_wei)
             switch.schedules += created.schedules
             renewal_wei -= created.renewal_deposit_wei
+    await batch_cancellations(payer, switch.handovers)
     return switch
 
 

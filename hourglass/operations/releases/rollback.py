@@ -10,6 +10,7 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project
+from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
 from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
@@ -76,6 +77,7 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
     switch = Switch(target.project, target.digest)
     async with open_bus(payer, options) as bus:
         await switch_to(payer, bus, switch, definitions, options)
+    await batch_cancellations(payer, switch.handovers)
     return switch
 
 

@@ -45,7 +45,7 @@ async def check_schedules(
         account = await open_schedule_account(payer)
         # The amounts are not part of the comparison.
         creator = ScheduleCreator(account, payer.address, name, *parse_limits(payer.network, "1", None, None))
-        active = await creator.active_schedules()
+        active = await creator.reusable_schedules()
         for overview in active:
             if declared is None:
                 problem = "may not match that release, because a rollback changes no schedule"

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import StreamReader
 from hourglass.errors import BusError
+from hourglass.operations.declared.plan import Plan
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import Proposal, open_admission, resume_advice
 from hourglass.operations.registration import (
@@ -70,6 +71,8 @@ class Switch:
     handovers: list[Handover] = field(default_factory=list)
     restarts: list[Restart] = field(default_factory=list)
     schedules: list[CreatedSchedule] = field(default_factory=list)
+    declared: Plan = field(default_factory=Plan)
+    """The plan for the project's declarations. It has been applied exactly if there are registrations."""
 
     @property
     def has_failed(self) -> bool:

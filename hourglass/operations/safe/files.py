@@ -100,8 +100,9 @@ def write_batch(batch: Batch, safe: Address, file: Path) -> SafeBatch:
     """
     caveats = [*batch.caveats, *caveats_of(batch.calls)]
     if batch.parts > 1:
+        cause = "The calls exceed the limits of one transaction. " if batch.exceeds_limits else ""
         caveats.append(
-            f"The calls exceed the limits of one transaction. This is part {batch.part} of {batch.parts}: execute "
+            f"{cause}This is part {batch.part} of {batch.parts}: execute "
             "the parts in order. Each part is atomic, but the whole is not."
         )
     description = "\n".join([*(call.description for call in batch.calls), *caveats])

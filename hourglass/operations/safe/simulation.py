@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import Any
 
 from hourglass.chain.client import EvmChain
@@ -49,9 +50,13 @@ class Batch:
     """The real block whose state the simulation used."""
     part: int
     parts: int
-    """The number of batches on this chain. It is 1 unless the calls exceed the limits of one transaction."""
+    """The number of batches on this chain. It is 1 unless the calls exceed the limits of one transaction, or
+    some must be executed later.
+    """
     caveats: Sequence[str] = ()
     """The warnings for the signers from the operation and from the verification."""
+    exceeds_limits: bool = True
+    """False if the chain has several batches only because some calls must be executed later."""
 
 
 @dataclass(slots=True)
@@ -64,6 +69,12 @@ class SimulatedChain:
     calls: list[SafeCall] = field(default_factory=list)
     caveats: list[str] = field(default_factory=list)
     _logs: list[dict[str, Any]] = field(default_factory=list)
+    _later_parts: dict[int, str] = field(default_factory=dict)
+    """The position of each call that must start a transaction, with the signers' instruction."""
+
+    def start_later_part(self, caveat: str) -> None:
+        """Put the following calls into a transaction of their own."""
+        self._later_parts[len(self.calls)] = caveat
 
     async def add(self, call: SafeCall) -> str:
         """Execute a call from the Safe, and return its hash on the fork. Raises RpcRefusedError if it reverts."""
@@ -79,8 +90,14 @@ class SimulatedChain:
         """
         await self.fork.rewind(SIGNING_TIME_S)
         guard = Address((await self.fork.read_slot(self.safe, GUARD_SLOT))[-len(ZERO_ADDRESS) :])
-        parts, batches, logs = split_into_batches(self.calls, self.fork.gas_cap), [], []
-        for number, calls in enumerate(parts, 1):
+        stages = list(pairwise(sorted({0, *self._later_parts, len(self.calls)})))
+        parts = [
+            (calls, [self._later_parts[first]] if first in self._later_parts else [])
+            for first, end in stages
+            for calls in split_into_batches(self.calls[first:end], self.fork.gas_cap)
+        ]
+        batches, logs = [], []
+        for number, (calls, instructions) in enumerate(parts, 1):
             try:
                 mined = await self._execute_despite_guard(calls, guard)
             except RpcRefusedError as error:
@@ -90,9 +107,18 @@ class SimulatedChain:
                     f"as one transaction: {error}. No file was written.",
                 ) from error
             logs += mined.receipt["logs"]
-            caveats = [*self.caveats, *self._gas_caveats(mined.gas)]
+            caveats = [*instructions, *self.caveats, *self._gas_caveats(mined.gas)]
             batches.append(
-                Batch(self.chain_id, calls, mined.gas, self.fork.block, number, len(parts), caveats)
+                Batch(
+                    self.chain_id,
+                    calls,
+                    mined.gas,
+                    self.fork.block,
+                    number,
+                    len(parts),
+                    caveats,
+                    len(parts) > len(stages),
+                )
             )
         if _events_of(logs, (self.safe, guard)) != _events_of(self._logs, (self.safe, guard)):
             raise invalid_config_error(

@@ -119,6 +119,8 @@ class ScheduleCreator:
     """The deposit of each schedule."""
     has_default_limit: bool = False
     """True if the user chose no daily limit, so that it may be fitted to the workflow."""
+    reuses_idle: bool = False
+    """True if a schedule that is paused, has ended or has run out of funds is not created again."""
 
     async def _latest_workflow(self) -> RegisteredWorkflow:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
@@ -142,7 +144,7 @@ class ScheduleCreator:
             fitted = replace(self, limits=await self._fit_limits(workflow, starts), has_default_limit=False)
             return await fitted.create(starts, again=again, renewal_deposit_wei=renewal_deposit_wei)
         await self._require_minimum_value_support(starts.events)
-        planned = await self._plan_schedules(starts, () if again else await self.active_schedules())
+        planned = await self._plan_schedules(starts, () if again else await self.reusable_schedules())
         new = [plan for plan in planned if plan.existing is None]
         for plan in new:
             if plan.refusal:
@@ -333,8 +335,8 @@ class ScheduleCreator:
 
     # ── Finding existing schedules ────────────────────────────────────────────────────────────────────
 
-    async def active_schedules(self) -> tuple[ScheduleOverview, ...]:
-        """Return the account's active, funded schedules for this workflow."""
+    async def reusable_schedules(self) -> tuple[ScheduleOverview, ...]:
+        """Return the account's active, funded schedules for this workflow. With `reuses_idle`, the others follow."""
         chain, address = self.account.chain, self.account.address
         with suppress(TimeoutError):
             # Wait for pending transactions: an interrupted command may have left one in the mempool.
@@ -344,13 +346,10 @@ class ScheduleCreator:
         schedules = self.account.schedules
         known = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
         identity = address, self.creator, self.workflow
-        return tuple(
-            overview
-            for overview in known
-            if (overview.owner, overview.creator, overview.workflow) == identity
-            and is_active(overview)
-            and overview.can_pay
-        )
+        owned = [each for each in known if (each.owner, each.creator, each.workflow) == identity]
+        active = [overview for overview in owned if is_active(overview) and overview.can_pay]
+        idle = [overview for overview in reversed(owned) if self.reuses_idle and overview not in active]
+        return *active, *idle
 
     async def _find_identical_schedule(
         self, wanted: Schedule, call: CallContract, known: Sequence[ScheduleOverview]

@@ -713,8 +713,9 @@ async def test_an_execution_that_moves_on_just_before_its_cancellation_is_not_re
 
 
 @pytest.mark.usefixtures("live_streams")
-async def test_one_batch_of_a_safe_cancels_the_old_streams_of_all_workflows(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("parts", [2, 1], ids=["both parts executed", "last part rejected"])
+async def test_one_signing_round_replaces_and_cancels_the_old_streams_of_all_workflows(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, parts: int
 ) -> None:
     second_stream = """
 index = Workflow("index")
@@ -732,11 +733,12 @@ async def level(ctx: Context) -> int:
         mirrors = [payer.network.chain.rpc_url.replace("http", "https")]
         async with Client.from_network(tmp_path / "network.yaml") as client:
 
-            async def publish(code: int) -> list[str]:
+            async def publish(code: int) -> list[list[str]]:
                 async with client.as_safe(safe.address, tmp_path) as batches:
                     await client.publish(tmp_path / f"release-{code}", force=True, mirrors=mirrors)
-                await safe.execute_file(batches[0].file)
-                return [call.function for call in batches[0].calls]
+                for batch in batches[:parts]:
+                    await safe.execute_file(batch.file)
+                return [[call.function for call in batch.calls] for batch in batches]
 
             for code in (1, 2):
                 author.publishing(code, *names)
@@ -746,8 +748,10 @@ async def level(ctx: Context) -> int:
                 assert latest is not None
                 data = encode_calldata(machine, ExecuteWorkflow(latest.workflow_id, b""))
                 await safe.execute([(payer.chain.state_machine, 0, data)])
-            assert (await publish(2))[-2:] == ["executeWorkflow"] * 2
-            assert await publish(2) == ["cancelExecution"] * 2
+            switch, cancellations = await publish(2)
+            assert switch[-2:] == ["executeWorkflow"] * 2
+            assert cancellations == ["cancelExecution"] * 2
+            assert await publish(2) == ([] if parts == 2 else [cancellations])
 
 
 @pytest.mark.usefixtures("watching")

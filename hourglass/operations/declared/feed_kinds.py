@@ -1,0 +1,169 @@
+"""Chooses the phase and the contract of a declared feed, and its constructor's arguments."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.common.keccak import keccak
+from hourglass.operations.arguments import resolve_phase
+from hourglass.operations.declared.terms import Term, bound_terms, exact_duration, format_stake
+from hourglass.operations.feeds.bounds import BoundOptions, parse_period
+from hourglass.operations.feeds.consumers import ConsumerDeployer
+from hourglass.operations.feeds.limits import choose_min_stake
+from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.stream_feeds import (
+    DEFAULT_MAX_AGE_S,
+    FeedOptions,
+    check_format,
+    choose_table_age,
+    deploy_keyed_feed,
+    deploy_stream_feed,
+)
+from hourglass.operations.feeds.subscribing import DELIVERY_TIME_S, PolicyOptions
+from hourglass.operations.feeds.verifiers import find_verifier
+from hourglass.operations.project.feed_settings import FeedConfig, decode_payload
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
+from hourglass.workflow.series import alarm_plan_of, keyed_plan_of
+
+
+@dataclass(frozen=True, slots=True)
+class FeedDesign:
+    """The contract that a declaration asks for."""
+
+    contract: str
+    terms: list[Term]
+    deploy: Callable[[Site, RegisteredWorkflow, Address], Awaitable[Address]]
+    """Deploys the feed for a registered version, with the policy at an address."""
+
+
+def choose_phase(config: FeedConfig, workflow: Workflow, definition: WorkflowDefinition) -> PhaseIndex:
+    """Return the phase whose values a feed gets. Raises ConfigError."""
+    integers = {phase.name for phase in workflow.phases if phase.result_type.python_type is int}
+    streams = [phase.name for phase in definition.phases if phase.is_stream and not alarm_plan_of(phase)]
+    results = [phase.name for phase in definition.phases if not phase.is_stream and phase.name in integers]
+    if config.phase is not None:
+        index = resolve_phase(definition, config.phase)
+        if definition.phases[index].name in (*streams, *results):
+            return index
+    elif len(fitting := streams or results) == 1:
+        return resolve_phase(definition, fitting[0])
+    raise invalid_config_error(
+        f"A feed needs one phase of {definition.name!r} that is a stream without `until`, or that returns int. "
+        f"Set `phase` to one of these: {', '.join([*streams, *results]) or 'there is none'}."
+    )
+
+
+async def design_feed(
+    chain: EvmChain, config: FeedConfig, version: RegisteredWorkflow, index: PhaseIndex, *, is_new: bool
+) -> FeedDesign:
+    """Return the feed for a phase. Raises ConfigError or ChainError.
+
+    The defaults that depend on today's stake or timeouts are terms only of a feed that `is_new`.
+    """
+    phase, payload = version.definition.phases[index], decode_payload(config.payload)
+    common = [
+        Term("the creator", "workflowCreator", version.creator),
+        Term("the workflow", "workflowNameHash", keccak(version.definition.name.encode())),
+        Term("phase", "phaseIndex", index, f"{phase.name} (number {index})"),
+        Term("payload", "payloadHash", keccak(payload), repr(config.payload)),
+        Term("decimals", "decimals", config.decimals, str(config.decimals)),
+    ]
+    if phase.is_stream:
+        design = await _design_stream_feed(chain, config, version, index, is_new)
+    else:
+        design = _design_price_feed(config, version, index, is_new)
+    return FeedDesign(design.contract, common + design.terms, design.deploy)
+
+
+def _bound_options(config: FeedConfig) -> BoundOptions:
+    return BoundOptions(config.max_change, config.stale_after, config.allow_non_positive)
+
+
+def _max_age_s(config: FeedConfig) -> int | None:
+    return None if config.max_age is None else parse_period(config.max_age, "--max-age")
+
+
+def _reject_settings(config: FeedConfig, contract: str, *names: str) -> None:
+    if given := [name for name in names if getattr(config, name) is not None]:
+        raise invalid_config_error(f"The phase gets a {contract}, which has no `{given[0]}`: remove it.")
+
+
+def _design_price_feed(
+    config: FeedConfig, version: RegisteredWorkflow, index: PhaseIndex, is_new: bool
+) -> FeedDesign:
+    _reject_settings(config, "GuardedPriceFeed", "price_id", "min_stake", "max_table_age")
+    phase, max_age_s = version.definition.phases[index], _max_age_s(config)
+    bounds = _bound_options(config).parse(max_age_s or 0)
+    description = config.description or version.definition.name
+    terms = [*bound_terms(bounds), Term("description", "description", description, repr(description))]
+    if is_new and max_age_s is None:
+        default_s = phase.timeout_s + DELIVERY_TIME_S
+        terms.append(Term("max_age", "maxResultAge", default_s, exact_duration(default_s)))
+
+    async def deploy(site: Site, registered: RegisteredWorkflow, policy: Address) -> Address:
+        options = PolicyOptions(policy, phase.name, decode_payload(config.payload), False, max_age_s)
+        deployer = await ConsumerDeployer.guarded(site, registered, options, (phase.name,))
+        return (await deployer.deploy_price_feed(config.decimals, description, bounds)).deployed.address
+
+    return FeedDesign("GuardedPriceFeed", terms, deploy)
+
+
+async def _design_stream_feed(
+    chain: EvmChain, config: FeedConfig, version: RegisteredWorkflow, index: PhaseIndex, is_new: bool
+) -> FeedDesign:
+    phase, operator_set = version.definition.phases[index], version.operator_set(index)
+    bounds, keyed = (
+        _bound_options(config).parse(_max_age_s(config) or DEFAULT_MAX_AGE_S),
+        keyed_plan_of(phase),
+    )
+    description = config.description or version.definition.name
+    price_id = bytes.fromhex(config.price_id[2:]) if config.price_id else bytes(WORD_BYTES)
+    terms = [
+        *bound_terms(bounds),
+        Term("the AVS", "avs", operator_set.avs),
+        Term("the phase's operator set", "operatorSetId", operator_set.number, str(operator_set.number)),
+    ]
+    if keyed is None:
+        check_format(phase, has_policy=True)
+        terms += [
+            Term("description", "description", description, repr(description)),
+            Term("price_id", "priceId", price_id, config.price_id or "zero"),
+        ]
+    else:
+        _reject_settings(config, "KeyedFeed", "description", "price_id")
+        interval_s = keyed.interval_s
+        terms.append(Term("the stream's interval", "interval", interval_s, exact_duration(interval_s)))
+    state, min_stake = await operator_set_state(chain, operator_set), config.min_stake
+    if is_new:
+        await find_verifier(chain, operator_set.avs, operator_set.number)
+        min_stake, threshold = (
+            choose_min_stake(min_stake, state, phase.required_stake),
+            phase.consensus_threshold,
+        )
+        terms.append(Term("the phase's threshold", "threshold", threshold, f"{threshold / 100:g}%"))
+    if min_stake is not None:
+        terms.append(Term("min_stake", "minStake", min_stake, format_stake(min_stake)))
+    if is_new or config.max_table_age is not None:
+        age_s = choose_table_age(config.max_table_age, phase, state)
+        terms.append(Term("max_table_age", "maxTableAge", age_s, exact_duration(age_s)))
+
+    async def deploy(site: Site, registered: RegisteredWorkflow, policy: Address) -> Address:
+        options = FeedOptions(
+            payload=decode_payload(config.payload),
+            decimals=config.decimals,
+            policy=policy,
+            bounds=bounds,
+            connects=False,
+            min_stake=min_stake,
+            max_table_age=config.max_table_age,
+        )
+        if keyed is not None:
+            return (await deploy_keyed_feed(site, registered, index, options)).deployed.address
+        feed = await deploy_stream_feed(site, registered, index, options, description, price_id)
+        return feed.deployed.address
+
+    return FeedDesign("GuardedStreamFeed" if keyed is None else "KeyedFeed", terms, deploy)

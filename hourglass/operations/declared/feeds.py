@@ -1,0 +1,229 @@
+"""Plans the declared feeds and their trust policies, and refuses a change that a deployed contract cannot follow."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from hourglass.chain.codec import load_contract
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
+from hourglass.operations.declared.connected import DeclaredFeed, consumer_slots, read_consumer
+from hourglass.operations.declared.feed_kinds import FeedDesign, design_feed
+from hourglass.operations.declared.plan import FeedAddress, Plan, Step
+from hourglass.operations.declared.terms import (
+    describe_rules,
+    describe_terms,
+    exact_duration,
+    find_differences,
+    naming_settings,
+)
+from hourglass.operations.feeds.policy import (
+    PolicyTerms,
+    check_rules,
+    choose_rules,
+    deploy_trust_policy,
+    require_guard,
+)
+from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.subscribing import connect_consumer
+from hourglass.operations.payer import Payer
+from hourglass.operations.policies.finding import project_policies
+from hourglass.operations.project.policies import require_separate_owner
+from hourglass.operations.project.settings import ProjectConfig
+from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.durations import whole_seconds
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId, PhaseIndex
+from hourglass.workflow.phase_arguments import parse_threshold
+from hourglass.workflow.series import decode_continuous_metadata
+
+
+@dataclass(slots=True)
+class PolicyPlanner:
+    """Plans one policy on one chain, with the feeds that use it."""
+
+    plan: Plan
+    project: ProjectConfig
+    folder: Path
+    name: str
+    site: Site
+    version: RegisteredWorkflow
+    """The version that the release has or will have. Steps run only in a plan that is made after the registration."""
+    address: Address | None = None
+
+    @property
+    def _chain_id(self) -> int:
+        return self.site.target.chain.chain_id
+
+    async def add_steps(self, feeds: Sequence[DeclaredFeed]) -> None:
+        """Add the steps for what is missing. Raises ConfigError or ChainError."""
+        chain = self.site.target.chain
+        # A feed is connected on the source chain, so a Safe may not have deployed it on its own chain yet.
+        deployed = [feed for feed in feeds if feed.address and await chain.has_code(feed.address)]
+        if listed := project_policies(self._chain_id, self.folder).get(self.name):
+            self.address = None if await policy_at(chain, listed) is None else listed
+        is_listed = self.address is not None
+        for feed in deployed:
+            with naming_settings(f"feeds.{feed.name}"):
+                await self._check_feed(feed)
+        with naming_settings(f"policies.{self.name}"):
+            if self.address is None:
+                await self._plan_policy()
+            # `hourglass dev` replaces a listed policy's delay and owner.
+            elif not (is_listed and self.site.source.chain.chain_id == LOCAL_CHAIN):
+                await self._check_policy(TrustPolicy(chain, self.address), deployed)
+        for feed in feeds:
+            if feed not in deployed:
+                with naming_settings(f"feeds.{feed.name}"):
+                    await self._plan_feed(feed)
+
+    async def _terms(self) -> PolicyTerms:
+        config, target = self.project.policies[self.name], self.site.target
+        if self._chain_id in self.project.owners:
+            owner = Address.parse(self.project.owners[self._chain_id])
+        else:
+            guard = await require_guard(target, self.site.destination_id)
+            (owner,) = await target.chain.view(load_contract("Guard"), guard, "owner")
+        return PolicyTerms(
+            owner=owner,
+            delay_s=whole_seconds(config.delay),
+            operator_sets=[OperatorSetId(self.version.avs, number) for number in config.operator_sets],
+            threshold=parse_threshold(config.threshold, "threshold"),
+            min_stake=config.min_stake,
+            # The creator sends this deployment on the policy's chain, so it controls its address there.
+            proposer=target.address,
+            # Nobody starts executions from the zero address. Listing it takes the choice of starters from the creator.
+            starters=[ZERO_ADDRESS] if config.list_starters else [],
+            allows_trigger_sources=config.allow_trigger_sources,
+        )
+
+    async def _plan_policy(self) -> None:
+        terms, target, source_id = await self._terms(), self.site.target, self.site.source.chain.chain_id
+        rules = choose_rules(terms, self.version)
+        check_rules(rules, self.version)
+        if terms.min_stake is None and not rules.min_stake and source_id != LOCAL_CHAIN:
+            raise invalid_config_error(
+                "A phase has no `required_stake`, so operators with little stake could certify its results. Set it "
+                "on every phase. To accept any stake, give the policy `min_stake: 0`."
+            )
+        await require_separate_owner(
+            target.chain, {"source_chain_id": source_id, "owner": terms.owner, "creator": target.address}
+        )
+        if terms.owner != target.address and not await target.chain.has_code(terms.owner):
+            self.plan.notes.append(
+                f"! {terms.owner} will own the policy {self.name} on chain {self._chain_id}, and is no contract "
+                "there. If it is a Safe or a timelock, deploy it on that chain first."
+            )
+
+        async def deploy() -> None:
+            self.address = (await deploy_trust_policy(self.site, self.version, terms))[0].address
+
+        immutable = describe_rules(rules) | {"overlap": exact_duration(rules.overlap_s)}
+        text = (
+            f"Deploy the policy {self.name}, which trusts this release of {self.version.definition.name} at once. "
+            f"Owner {terms.owner}, proposer {terms.proposer}. Immutable: "
+            f"{', '.join(f'{name} {value}' for name, value in immutable.items())}, "
+            f"list_starters {str(bool(terms.starters)).lower()}."
+        )
+        self.plan.steps.append(Step(self._chain_id, text, deploy))
+
+    async def _check_policy(self, policy: TrustPolicy, feeds: Sequence[DeclaredFeed]) -> None:
+        terms, state = await self._terms(), await policy.state()
+        if terms.min_stake is None:
+            terms = replace(terms, min_stake=state.rules.min_stake)
+        wanted, actual = describe_rules(choose_rules(terms, self.version)), describe_rules(state.rules)
+        if differences := [
+            f"`{name}` is {value} here and {actual[name]} there"
+            for name, value in wanted.items()
+            if value != actual[name]
+        ]:
+            raise _immutable_error(f"Policy {policy}", differences, feeds)
+        if self._chain_id in self.project.owners and terms.owner != state.owner:
+            raise invalid_config_error(
+                f"`owners` names {terms.owner}, but {state.owner} owns policy {policy}. Only that account can "
+                "transfer the policy. Until it has, restore the entry."
+            )
+        if terms.starters and not await policy.read_one("listsStarters"):
+            raise invalid_config_error(
+                f"Policy {policy} lists no starters. Its owner {state.owner} must run `hourglass policy "
+                "allow-starter` first. Until then, remove `list_starters`."
+            )
+
+    async def _design(self, feed: DeclaredFeed, *, is_new: bool) -> FeedDesign:
+        return await design_feed(self.site.source.chain, feed.config, self.version, feed.phase, is_new=is_new)
+
+    async def _check_feed(self, feed: DeclaredFeed) -> None:
+        assert feed.address is not None
+        chain, design = self.site.target.chain, await self._design(feed, is_new=False)
+        subject = f"The feed {feed.address} on chain {feed.chain_id}"
+        if (policy := await policy_of(chain, feed.address)) is None:
+            raise _immutable_error(subject, ["it has no trust policy"], [feed])
+        differences = await find_differences(chain, design.contract, feed.address, design.terms)
+        self.address = self.address or policy.address
+        if policy.address != self.address:
+            differences.append(f"its policy is {policy.address}, and {self.name} is {self.address}")
+        phase = self.version.definition.phases[feed.phase]
+        threshold = await chain.view_or_none(load_contract("GuardedStreamFeed"), feed.address, "threshold")
+        if (threshold is not None) != phase.is_stream:
+            differences = [f"it is not a {design.contract}"]
+        elif threshold is not None and threshold > phase.consensus_threshold:
+            differences.append(f"it needs a threshold of {threshold / 100:g}%, and the phase has less")
+        if differences:
+            raise _immutable_error(subject, differences, [feed])
+        self.plan.feeds.append(FeedAddress(feed.name, feed.chain_id, feed.address, policy.address))
+
+    async def _plan_feed(self, feed: DeclaredFeed) -> None:
+        design, phase = await self._design(feed, is_new=True), self.version.definition.phases[feed.phase]
+        if phase.is_stream and decode_continuous_metadata(phase.metadata).deliver_when is None:
+            self.plan.notes.append(
+                f"! {phase.name!r} has no `deliver_when`, so aggregators will not update the feed {feed.name}. Its "
+                "readers must submit the values."
+            )
+
+        async def deploy() -> None:
+            assert self.address is not None
+            with naming_settings(f"feeds.{feed.name}"):
+                feed.address = await design.deploy(self.site, self.version, self.address)
+            await connect_consumer(self.site.source, self.version, feed.phase, feed.consumer)
+            self.plan.feeds.append(FeedAddress(feed.name, feed.chain_id, feed.address, self.address))
+
+        text = (
+            f"Deploy and connect the feed {feed.name}, a {design.contract} with the policy {self.name}. "
+            f"Immutable: {describe_terms(design.terms)}."
+        )
+        self.plan.steps.append(Step(feed.chain_id, text, deploy))
+
+
+def _immutable_error(subject: str, differences: Sequence[str], feeds: Sequence[DeclaredFeed]) -> ConfigError:
+    addresses = ", ".join(f'"{feed.address}"' for feed in feeds)
+    remedy = (
+        f"To deploy a successor, to which consumers must then move, add {addresses} to the feed's `replaces`."
+        if feeds
+        else "To deploy a successor, delete the policy's address from addresses.json."
+    )
+    return invalid_config_error(
+        f"{subject} is immutable, and differs from the project: {'; '.join(differences)}. Undo the change. {remedy}"
+    )
+
+
+async def plan_consumer_changes(
+    plan: Plan, payer: Payer, version: RegisteredWorkflow, sites: Mapping[int, Site]
+) -> None:
+    """Add a step for each consumer of the latest version that the registration will disconnect or change."""
+    definition = version.definition
+    if (latest := await payer.chain.latest_workflow(payer.address, definition.name)) is None:
+        return
+    slots = consumer_slots(definition, payer.chain.chain_id)
+    kept = {(chain_id, consumer.account): consumer for (_, chain_id), consumer in slots.items()}
+    for index in map(PhaseIndex, range(len(latest.definition.phases))):
+        for chain_id in sites:
+            if (current := await read_consumer(payer, latest, index, chain_id)) is None:
+                continue
+            if (wanted := kept.get((chain_id, current.account))) is None:
+                text = f"Disconnect {current.account}. It gets no more values of {definition.name}."
+            elif wanted.gas_limit != current.gas_limit:
+                text = f"Change the gas limit of {current.account} from {current.gas_limit:,} to {wanted.gas_limit:,}."
+            else:
+                continue
+            plan.steps.append(Step(chain_id, text, None))

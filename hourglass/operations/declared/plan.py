@@ -1,0 +1,74 @@
+"""The steps that would make the chains match a project's declarations."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.common.amounts import format_gwei
+from hourglass.operations.schedules.creating import CreatedSchedule
+from hourglass.workflow.identifiers import Address, ExecutionId
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One change on one chain."""
+
+    chain_id: int
+    description: str
+    """The change, with every amount and immutable choice. Consent is given to this text."""
+    apply: Callable[[], Awaitable[object]] | None
+    """Makes the change once the release is registered. None if the registration itself makes it."""
+    wei: int = 0
+    """The ether that the step takes from the creator's account, without gas."""
+
+
+@dataclass(frozen=True, slots=True)
+class FeedAddress:
+    """A declared feed that exists on a chain."""
+
+    name: str
+    chain_id: int
+    address: Address
+    policy: Address
+
+
+@dataclass(slots=True)
+class Plan:
+    """The missing steps in order, and what exists. Applying a step records its outcome here."""
+
+    steps: list[Step] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    """The differences from the declarations that no step resolves."""
+    feeds: list[FeedAddress] = field(default_factory=list)
+    schedules: list[CreatedSchedule] = field(default_factory=list)
+    started: list[ExecutionId] = field(default_factory=list)
+
+    def deposits(self) -> dict[int, int]:
+        """Return the wei that the steps pay, for each chain on which they pay any."""
+        totals: dict[int, int] = {}
+        for step in self.steps:
+            if step.wei:
+                totals[step.chain_id] = totals.get(step.chain_id, 0) + step.wei
+        return totals
+
+    def lines(self) -> list[str]:
+        """Return the steps by chain, with each chain's total."""
+        lines, deposits = [], self.deposits()
+        for chain_id in dict.fromkeys(step.chain_id for step in self.steps):
+            total = ETHER.format_amount(deposits.get(chain_id, 0))
+            lines.append(f"Plan for chain {chain_id}, with deposits of {total} in all, plus gas:")
+            lines += [f"  + {step.description}" for step in self.steps if step.chain_id == chain_id]
+        return lines
+
+    def note_shortfall(self, account: str, balance_wei: int, deposit_wei: int, command: str) -> None:
+        """Note that an existing account holds less than its declared deposit."""
+        if balance_wei < deposit_wei:
+            self.notes.append(
+                f"{account} holds {ETHER.format_amount(balance_wei)} of the declared "
+                f"{ETHER.format_amount(deposit_wei)}. A deposit is paid only once. To top it up, run `{command}`."
+            )
+
+
+def describe_limits(per_day_wei: int, max_gas_price_wei: int) -> str:
+    """Return an account's spending limits with their units."""
+    return f"{ETHER.format_amount(per_day_wei)} a day at up to {format_gwei(max_gas_price_wei)}"

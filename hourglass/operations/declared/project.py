@@ -1,0 +1,215 @@
+"""Plans all of a project's declarations, gets consent, and applies them."""
+
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from hourglass.certificate.digests import definition_hash, workflow_id
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.errors import ConfigError
+from hourglass.operations.declared.connected import DeclaredFeed, find_feeds, with_feeds
+from hourglass.operations.declared.feeds import PolicyPlanner, plan_consumer_changes
+from hourglass.operations.declared.gas import find_covered, plan_gas
+from hourglass.operations.declared.plan import Plan
+from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
+from hourglass.operations.feeds.site import Site, open_site
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.settings import ProjectConfig, load_project
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import WorkflowStartRules
+from hourglass.project.contract_addresses import PROJECT
+from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+
+Confirm = Callable[[], None]
+"""Called after a plan with steps has been reported, and before anything is sent. It raises an exception to decline."""
+
+
+@dataclass(slots=True)
+class Declarations:
+    """The `feeds` and `funding` of a project that is being published."""
+
+    payer: Payer
+    folder: Path
+    workflows: Sequence[Workflow]
+    definitions: Sequence[WorkflowDefinition]
+    """The release's definitions, without the declared feeds."""
+    max_fee: str | None = None
+    confirm: Confirm | None = None
+    _confirmed: set[tuple[int, str]] = field(default_factory=set)
+    _noted: set[str] = field(default_factory=set)
+
+    async def review(self) -> tuple[Plan, list[WorkflowDefinition]]:
+        """Report the plan and get consent. Return it with the definitions to register, which name the existing feeds.
+
+        Sends nothing. Raises ConfigError if a declaration cannot be applied, and ChainError.
+        """
+        async with self._open_plan() as (plan, feeds, sites):
+            plan.notes += [f"! {text}" for text in await _find_shortfalls(plan, sites)]
+            self._report(plan)
+        return plan, [with_feeds(definition, feeds) for definition in self.definitions]
+
+    async def apply(self) -> Plan:
+        """Take the missing steps, once the release is registered. Raises ConfigError or ChainError.
+
+        The plan is made again, because the wait for operators can take days. A step that is new needs new consent.
+        """
+        async with self._open_plan() as (plan, _, sites):
+            if shortfalls := await _find_shortfalls(plan, sites):
+                raise ConfigError(Reason.INSUFFICIENT_FUNDS, " ".join(shortfalls))
+            self._report(plan)
+            with self.payer.progress.resumable():
+                for step in plan.steps:
+                    if step.apply is not None:
+                        await step.apply()
+        return plan
+
+    def _report(self, plan: Plan) -> None:
+        steps = {(step.chain_id, step.description) for step in plan.steps}
+        is_new = not steps <= self._confirmed
+        notes = [note for note in dict.fromkeys(plan.notes) if note not in self._noted]
+        for line in (*(plan.lines() if is_new else ()), *notes):
+            self.payer.progress.note(line)
+        if is_new and self.confirm is not None:
+            self.confirm()
+        self._confirmed |= steps
+        self._noted.update(notes)
+
+    @asynccontextmanager
+    async def _open_plan(self) -> AsyncIterator[tuple[Plan, list[DeclaredFeed], dict[int, Site]]]:
+        """Yield the plan with the connections that its steps use. A project without declarations reads nothing."""
+        payer, project, plan = self.payer, load_project(self.folder), Plan()
+        self._check_names(project)
+        feeds = [
+            feed
+            for workflow, definition in zip(self.workflows, self.definitions, strict=True)
+            for feed in await find_feeds(payer, project, workflow, definition)
+        ]
+        async with AsyncExitStack() as stack:
+            sites: dict[int, Site] = {payer.chain.chain_id: Site(payer, payer)}
+            if feeds or project.funding.gas or project.funding.gas_by_chain:
+                for other in payer.network.chains:
+                    sites[other.chain_id] = await stack.enter_async_context(open_site(payer, other.chain_id))
+            if feeds or project.funding.model_fields_set:
+                versions = [await self._version_of(with_feeds(each, feeds)) for each in self.definitions]
+                await self._plan_feeds(plan, project, feeds, versions, sites)
+                await self._plan_gas(plan, project, feeds, sites)
+                await self._plan_schedules(plan, project, feeds, versions)
+            yield plan, feeds, sites
+
+    def _check_names(self, project: ProjectConfig) -> None:
+        """Raise ConfigError if a feed names a workflow that is not published, or a chain that the network lacks."""
+        names = [definition.name for definition in self.definitions]
+        chains = [self.payer.chain.chain_id, *(other.chain_id for other in self.payer.network.chains)]
+        for name, config in project.feeds.items():
+            if (workflow := project.policies[config.policy].workflow) not in names:
+                raise invalid_config_error(
+                    f"`feeds.{name}` in {PROJECT}: its policy is for {workflow!r}, but `workflows` has only "
+                    f"{', '.join(names)}. Correct the policy's `workflow`, or add the workflow."
+                )
+            if unknown := set(config.chains or ()).difference(chains):
+                raise invalid_config_error(
+                    f"`feeds.{name}` in {PROJECT}: the network file has no chain {min(unknown)}, only "
+                    f"{', '.join(map(str, chains))}. Correct `chains`, or use another network file."
+                )
+
+    async def _version_of(self, definition: WorkflowDefinition) -> RegisteredWorkflow:
+        """Return the version that a definition has, or that its registration will create."""
+        chain, creator, digest = self.payer.chain, self.payer.address, definition_hash(definition)
+        latest = await chain.latest_workflow(creator, definition.name)
+        number = 1 if latest is None else latest.version + (latest.definition_hash != digest)
+        identifier = workflow_id(chain.chain_id, chain.state_machine, creator, definition.name, number)
+        (avs,) = await chain.view(chain.machine, chain.state_machine, "avs")
+        return RegisteredWorkflow(identifier, creator, number, digest, avs, (), definition)
+
+    async def _plan_feeds(
+        self,
+        plan: Plan,
+        project: ProjectConfig,
+        feeds: Sequence[DeclaredFeed],
+        versions: Sequence[RegisteredWorkflow],
+        sites: Mapping[int, Site],
+    ) -> None:
+        for version in versions:
+            by_policy: dict[tuple[str, int], list[DeclaredFeed]] = {}
+            for feed in feeds:
+                if feed.workflow == version.definition.name:
+                    by_policy.setdefault((feed.config.policy, feed.chain_id), []).append(feed)
+            for (name, chain_id), users in by_policy.items():
+                await PolicyPlanner(plan, project, self.folder, name, sites[chain_id], version).add_steps(
+                    users
+                )
+            if self.payer.network.chain.deliveries is not None:
+                await plan_consumer_changes(plan, self.payer, version, sites)
+
+    async def _plan_gas(
+        self, plan: Plan, project: ProjectConfig, feeds: Sequence[DeclaredFeed], sites: Mapping[int, Site]
+    ) -> None:
+        funding, funded = project.funding, set[int]()
+        for chain_id, site in sites.items():
+            budget, covered = (
+                funding.gas_by_chain.get(chain_id, funding.gas),
+                find_covered(site, self.definitions, feeds),
+            )
+            if budget is not None and covered:
+                await plan_gas(plan, site, budget, covered)
+                funded.add(chain_id)
+        unused = [f"gas_by_chain.{chain_id}" for chain_id in funding.gas_by_chain if chain_id not in funded]
+        plan.notes += [
+            f"! `funding.{name}` is not applied, because there is no stream's feed or cross-chain consumer to pay for."
+            for name in (*unused, *(["gas"] if funding.gas and not funded else []))
+        ]
+        streams = {
+            (each.name, n) for each in self.definitions for n, p in enumerate(each.phases) if p.is_stream
+        }
+        plan.notes += [
+            f"The feed {feed.name} on chain {feed.chain_id} gets results, which no gas deposit pays for on the source "
+            "chain. To reimburse their delivery, use `hourglass fees allow`."
+            for feed in feeds
+            if feed.address is None
+            and feed.destination_id is None
+            and (feed.workflow, feed.phase) not in streams
+        ]
+
+    async def _plan_schedules(
+        self,
+        plan: Plan,
+        project: ProjectConfig,
+        feeds: Sequence[DeclaredFeed],
+        versions: Sequence[RegisteredWorkflow],
+    ) -> None:
+        funding = project.funding
+        if funding.renewals is not None:
+            await plan_renewals(plan, self.payer, funding.renewals, versions)
+        rules = [WorkflowStartRules.from_workflow(workflow) for workflow in self.workflows]
+        if funding.schedules is not None and not any(rules):
+            plan.notes.append(
+                "! `funding.schedules` is not applied, because no workflow declares a schedule."
+            )
+        for starts, version in zip(rules, versions, strict=True):
+            name = version.definition.name
+            if starts and funding.schedules is not None:
+                account = await open_schedule_account(self.payer)
+                await SchedulePlanner(plan, account, funding.schedules, version, self.max_fee).add_steps(
+                    starts
+                )
+            elif not starts and any(feed.workflow == name and feed.address is None for feed in feeds):
+                plan.notes.append(
+                    f"{name} declares no schedule, so its feeds get values only after `hourglass workflow execute`."
+                )
+
+
+async def _find_shortfalls(plan: Plan, sites: Mapping[int, Site]) -> list[str]:
+    """Return a sentence for each chain on which the creator cannot pay the deposits."""
+    sentences = []
+    for chain_id, wei in plan.deposits().items():
+        payer = sites[chain_id].target
+        if (balance := await payer.chain.balance(payer.address)) < wei:
+            sentences.append(
+                f"{payer.address} has {ETHER.format_amount(balance)} on chain {chain_id}, and the deposits there "
+                f"are {ETHER.format_amount(wei)}."
+            )
+    return sentences

@@ -1,0 +1,216 @@
+"""Plans the renewal account, the schedules that workflows declare, and the first execution of their streams."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.common.amounts import GWEI_DECIMALS, to_wei
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.extensions.schedules.contracts.status import is_active
+from hourglass.operations.declared.plan import Plan, Step, describe_limits
+from hourglass.operations.fees import check_fee_limit
+from hourglass.operations.payer import Payer
+from hourglass.operations.policies.starters import allow_in_policies
+from hourglass.operations.project.funding_settings import Budget
+from hourglass.operations.releases.handover import StreamMover
+from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.operations.schedules.creating import (
+    DEFAULT_DEPOSIT_DAYS,
+    CreatedSchedule,
+    ScheduleCreator,
+    WorkflowStartRules,
+)
+from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.series import alarm_plan_of
+
+
+def _with_budget(limits: SpendingLimits, budget: Budget) -> SpendingLimits:
+    per_day_wei = limits.per_day_wei if budget.per_day is None else budget.per_day
+    price_wei = budget.max_gas_price or limits.max_gas_price_wei
+    return replace(limits, per_day_wei=per_day_wei, max_gas_price_wei=price_wei)
+
+
+def _initial_limits(payer: Payer, budget: Budget, per_day_wei: int) -> SpendingLimits:
+    price_wei = to_wei(payer.network.chain.max_fee_gwei, GWEI_DECIMALS)
+    return _with_budget(SpendingLimits(per_day_wei, price_wei), budget)
+
+
+def _describe(limits: SpendingLimits) -> str:
+    return describe_limits(limits.per_day_wei, limits.max_gas_price_wei)
+
+
+def _plan_limits(
+    plan: Plan, payer: Payer, label: str, account: Address, current: SpendingLimits, budget: Budget
+) -> None:
+    wanted = _with_budget(current, budget)
+    if wanted != current:
+        call = EvmSchedules.build_owner_call(account, "setLimits", wanted.as_tuple())
+        text = f"Let {label} {account} pay {_describe(wanted)}, instead of {_describe(current)}."
+        plan.steps.append(Step(payer.chain.chain_id, text, lambda: payer.send(call)))
+
+
+async def plan_renewals(
+    plan: Plan, payer: Payer, budget: Budget, versions: Sequence[RegisteredWorkflow]
+) -> None:
+    """Add the steps that the renewal account lacks. Raises ConfigError or ChainError."""
+    streams = [version for version in versions if version.definition.has_only_streams]
+    if not streams:
+        plan.notes.append("! `funding.renewals` is not applied, because no workflow has only streams.")
+        return
+    if account := await require_renewals(payer.chain, payer.network).account_of(payer.address):
+        command = "hourglass schedule renewals --deposit ETHER"
+        plan.note_shortfall("The renewal account", account.balance_wei, budget.deposit, command)
+        if account.obstacle:
+            plan.notes.append(f"! The renewal account {account.address} {account.obstacle}.")
+        _plan_limits(plan, payer, "the renewal account", account.address, account.limits, budget)
+        return
+    # A disabled table affects all streams on the same day.
+    limits = _initial_limits(payer, budget, budget.deposit)
+
+    async def create() -> None:
+        created = await fund_renewals(
+            payer, budget.deposit, per_day_wei=limits.per_day_wei, max_gas_price_wei=limits.max_gas_price_wei
+        )
+        for version in streams:
+            await allow_in_policies(payer, version, created.address)
+
+    deposit = ETHER.format_amount(budget.deposit)
+    text = f"Create the renewal account with {deposit}, once. It may pay {_describe(limits)}."
+    plan.steps.append(Step(payer.chain.chain_id, text, create, budget.deposit))
+
+
+@dataclass(frozen=True, slots=True)
+class SchedulePlanner:
+    """Plans the schedules of one workflow."""
+
+    plan: Plan
+    account: ScheduleAccount
+    budget: Budget
+    version: RegisteredWorkflow
+    max_fee: str | None
+
+    async def add_steps(self, starts: WorkflowStartRules) -> None:
+        """Add the steps for what is missing. Raises ConfigError or ChainError."""
+        account, budget = self.account, self.budget
+        creator = ScheduleCreator(
+            account,
+            account.address,
+            self.version.definition.name,
+            _initial_limits(account, budget, budget.deposit // DEFAULT_DEPOSIT_DAYS),
+            budget.deposit,
+            has_default_limit=budget.per_day is None,
+            reuses_idle=True,
+        )
+        owned, payloads = await creator.reusable_schedules(), set[bytes]()
+        for label, rule in _single_rules(starts):
+            found = [overview for overview in owned if not await creator.count_missing(rule, [overview])]
+            # Of several schedules with one payload, only the first starts the stream.
+            timed = next((each for each in rule.times if each.payload not in payloads), None)
+            payloads.update(each.payload for each in rule.times)
+            await self._plan_schedule(creator, label, rule, found[0] if found else None, timed)
+
+    async def _plan_schedule(
+        self,
+        creator: ScheduleCreator,
+        label: str,
+        rule: WorkflowStartRules,
+        existing: ScheduleOverview | None,
+        timed: Schedule | None,
+    ) -> None:
+        plan, chain_id, name = self.plan, self.account.chain.chain_id, creator.workflow
+        address = None if existing is None else existing.schedule
+
+        async def create() -> None:
+            nonlocal address
+            (created,) = (await creator.create(rule)).schedules
+            address = created.address
+            if created.is_new:
+                plan.schedules.append(created)
+
+        async def start() -> None:
+            assert address is not None
+            await self._start(address, timed.payload if timed else b"")
+
+        if existing is None:
+            has_alarms = any(map(alarm_plan_of, self.version.definition.phases))
+            more = ", or more if eight alarms need it" if creator.has_default_limit and has_alarms else ""
+            text = (
+                f"Create a schedule of {name} with {ETHER.format_amount(creator.deposit_wei)}, once. It may pay "
+                f"{_describe(creator.limits)}{more}. Immutable: {label}."
+            )
+            plan.steps.append(Step(chain_id, text, create, creator.deposit_wei))
+        elif await self._review(existing):
+            plan.steps.append(Step(chain_id, f"Trust the schedule {address} to start {name}.", create))
+        if timed is not None and await self._needs_first_start(timed, existing):
+            text = f"Start the stream of {name} with the payload {timed.payload!r}, once. Its schedule pays the fee."
+            plan.steps.append(Step(chain_id, text, start))
+
+    async def _review(self, overview: ScheduleOverview) -> bool:
+        """Plan an existing schedule's limits. Return True if it runs, but the creator does not trust it yet."""
+        plan, account, address = self.plan, self.account, overview.schedule
+        plan.schedules.append(CreatedSchedule(overview, is_new=False))
+        if not is_active(overview):
+            state, command = "has ended", "hourglass schedule create"
+            if overview.is_paused:
+                state, command = "is paused", f"hourglass schedule resume {address}"
+            plan.notes.append(
+                f"! Schedule {address} of {overview.workflow} {state}, and is not replaced. "
+                f"To continue, use `{command}`."
+            )
+        else:
+            command = f"hourglass schedule deposit {address} ETHER"
+            plan.note_shortfall(f"Schedule {address}", overview.balance_wei, self.budget.deposit, command)
+        if overview.limits is not None and overview.limits.runs:
+            _plan_limits(plan, account, "the schedule", address, overview.limits, self.budget)
+        deliveries = await open_deliveries(account.chain, account.network.chain)
+        return (
+            is_active(overview)
+            and deliveries is not None
+            and not await deliveries.is_sponsored_starter(account.address, address)
+        )
+
+    async def _needs_first_start(self, timed: Schedule, existing: ScheduleOverview | None) -> bool:
+        """Return True if a stream would otherwise wait for its schedule's first occurrence.
+
+        The schedule's own events record the start, so a stream that has ended or was cancelled is not started again.
+        """
+        account, definition = self.account, self.version.definition
+        if not definition.has_only_streams or timed.first_at:
+            return False
+        if existing is not None and (
+            not is_active(existing)
+            or await account.schedules.due_timestamp(existing.schedule) is not None
+            or await account.schedules.latest_runs(existing.schedule, 1)
+        ):
+            return False
+        latest = await account.chain.latest_workflow(account.address, definition.name)
+        return latest is None or not await StreamMover(account, latest).is_serving(timed.payload)
+
+    async def _start(self, schedule: Address, payload: bytes) -> None:
+        chain, version = self.account.chain, self.version
+        if (vault := await FeeVault.find(chain)) is not None:
+            price = await vault.quote(version.workflow_id, schedule, payload, len(version.definition.phases))
+            self.account.progress.fee(await check_fee_limit(chain, price, self.max_fee))
+        receipt = await self.account.send_owner_call(schedule, "startNow")
+        events = (logged.event for logged in receipt.events)
+        self.plan.started += [
+            each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted)
+        ]
+
+
+def _single_rules(starts: WorkflowStartRules) -> Iterator[tuple[str, WorkflowStartRules]]:
+    """Yield each distinct rule with its description."""
+    for timed in dict.fromkeys(starts.times):
+        label = f"every {timed.when}, payload {timed.payload!r}, overlap {timed.overlap.name.lower()}"
+        yield label, WorkflowStartRules((timed,))
+    for event in dict.fromkeys(starts.events):
+        yield f"for events of {event.emitter}", WorkflowStartRules((), (event,))
+    for result in dict.fromkeys(starts.results):
+        yield f"after {result.workflow}: {result.phase}", WorkflowStartRules((), (), (result,))

@@ -1,0 +1,44 @@
+"""Sends a sponsor's calls to `GasDeposits`, and holds the initial terms of a deposit."""
+
+from collections.abc import Iterable, Sequence
+
+from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, MAX_RELAYERS, build_call
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
+
+DEFAULT_GAS_PRICE_GWEI = 20
+DEFAULT_MAX_GAS = 1_000_000
+DEFAULT_FEED_INTERVAL_S = 60
+
+
+async def send_to_deposits(
+    payer: Payer, contract: Address, function: str, *arguments: object, value_wei: int = 0
+) -> None:
+    """Call the contract, and first deploy it if this chain lacks it. Ether sent to an empty address would be lost."""
+    if contract == GAS_DEPOSITS:
+        await payer.deploy(CONTRACT, load_contract(CONTRACT).bytecode)
+    await payer.send(build_call(contract, function, *arguments, value_wei=value_wei))
+
+
+def check_relayers(accounts: Iterable[Address]) -> tuple[Address, ...]:
+    """Return the distinct accounts. Raises ConfigError if a deposit cannot list that many."""
+    relayers = tuple(dict.fromkeys(accounts))
+    if len(relayers) > MAX_RELAYERS:
+        raise invalid_config_error(
+            f"A gas deposit pays at most {MAX_RELAYERS} relayers, not {len(relayers)}: choose them with "
+            "`hourglass gas limit --relayer`."
+        )
+    return relayers
+
+
+async def warn_about_unfunded_relayers(payer: Payer, relayers: Sequence[Address]) -> None:
+    """Name the relayers without ether. An aggregator may use an account on this chain that no contract lists."""
+    chain, head = payer.chain, await payer.chain.head()
+    if unfunded := [str(relayer) for relayer in relayers if not await chain.balance_at(relayer, head)]:
+        payer.progress.note(
+            f"! These relayers have no ether on chain {chain.chain_id}: {', '.join(unfunded)}. An aggregator that "
+            "uses another account there is not paid. List that account too, with `hourglass gas limit` and "
+            "`--relayer aggregators --relayer 0x…`."
+        )

@@ -1,0 +1,60 @@
+"""The `feeds` of `hourglass.yaml`: guarded feeds that `release publish` deploys and connects."""
+
+from typing import Annotated
+
+from pydantic import AfterValidator, Field
+
+from hourglass.settings.types import ChecksummedAddress, StrictModel
+from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
+
+Word = Annotated[str, Field(pattern=r"^0x[0-9a-fA-F]{64}$")]
+
+
+def decode_payload(text: str) -> bytes:
+    """Decode UTF-8 text or 0x-prefixed hex. Raises ValueError."""
+    return bytes.fromhex(text[2:]) if text.startswith("0x") else text.encode("utf-8")
+
+
+def _check_payload(text: str) -> str:
+    decode_payload(text)
+    return text
+
+
+class FeedConfig(StrictModel):
+    """A feed. Only `chains`, `gas_limit` and `replaces` can be changed after deployment."""
+
+    policy: str
+    """The name of an entry in `policies`, which names the workflow."""
+    phase: str | None = None
+    """The phase whose values the feed gets. Default: the workflow's only stream, or its only phase that returns int."""
+    chains: tuple[int, ...] | None = Field(default=None, min_length=1)
+    """The IDs of the chains that get the feed. Default: the source chain and every destination chain."""
+    decimals: int = Field(ge=0, le=255)
+    """The number of decimals in the value, such as 2 for a price in cents."""
+    max_change: str | None = None
+    """The largest price move and its period, such as 10%/1h. A larger move halts the feed. Default: no limit."""
+    stale_after: str | int | None = None
+    """Reads revert once the price is this old, such as 70m. Default: never."""
+    max_age: str | int | None = None
+    """The greatest age of a value that the feed accepts. Default: 60s for a stream, and otherwise the phase's timeout
+    plus a day.
+    """
+    allow_non_positive: bool = False
+    """Accept zero and negative prices."""
+    payload: Annotated[str, AfterValidator(_check_payload)] = ""
+    """The only payload whose executions count, as text or as 0x-prefixed hex in quotes."""
+    description: str | None = None
+    """The text that `description()` returns. Default: the workflow's name. A keyed feed has none."""
+    price_id: Word | None = None
+    """For a stream of single values, the price ID of the Pyth interface, in quotes. Default: 32 zero bytes."""
+    min_stake: int | None = Field(default=None, ge=1, lt=2**256)
+    """For a stream, the least total stake of an operator table, in the table's units. Default: half of the stake at
+    deployment, or the phase's `required_stake` if that is more.
+    """
+    max_table_age: str | None = None
+    """For a stream, the greatest age of an operator table; at most 13d. Default: 10d, or more if the stream needs it.
+    """
+    gas_limit: int = Field(default=DEFAULT_CONSUMER_GAS, ge=1, lt=2**32)
+    """The gas limit of each update, as in `Consumer`."""
+    replaces: tuple[ChecksummedAddress, ...] = ()
+    """The addresses of earlier feeds to abandon, in quotes. A successor is deployed, and they get no more values."""

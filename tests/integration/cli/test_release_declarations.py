@@ -1,0 +1,294 @@
+"""`release publish` applies the `feeds` and `funding` of hourglass.yaml, on two chains without nodes."""
+
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from copy import deepcopy
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+import yaml
+from real_safe import RealSafe
+from safe_commands import SafeUser, functions
+
+from hourglass.bls.signatures import SecretKey
+from hourglass.chain.call_descriptions import describe_call
+from hourglass.chain.calls import Account, Call, CallContract, Receipt
+from hourglass.chain.codec import load_contract
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import open_silent_payer
+from hourglass.errors import ConfigError
+from hourglass.operations.releases.handover import StreamMover
+from hourglass.operations.releases.publishing import publish_project
+from hourglass.operations.releases.switching import SwitchOptions
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.deployment import OperatorRegistration, deploy_local
+from hourglass.testing.second_chain import start_destination_chain
+
+SOURCE = """
+from hourglass import Context, Workflow, moved_by
+
+ticker, markets, rates = Workflow("ticker"), Workflow("markets"), Workflow("rates")
+TERMS = dict(operator_set=1, threshold="66.67%", required_stake=10)
+STREAM = dict(TERMS, timeout="1d2m", interval="1s", keep="latest")
+ticker.every("1d", overlap="start")
+
+@ticker.continuous(**STREAM, sign_definition=True, deliver_when=moved_by("1%", or_older_than="1h"))
+async def price(ctx: Context) -> int:
+    return {code}
+
+@markets.continuous(**STREAM)
+async def prices(ctx: Context) -> dict[str, int]:
+    return dict(a=1)
+
+@rates.immediate(**TERMS, timeout=60)
+async def rate(ctx: Context) -> int:
+    return 1
+"""
+PROJECT = yaml.safe_load("""
+workflows: [w.py:ticker]
+policies:
+  Policy: {workflow: ticker, operator_sets: [1], delay: 1h}
+feeds:
+  Price: {policy: Policy, decimals: 2, max_change: 10%/1h, stale_after: 70m}
+funding:
+  gas: {deposit: 0.5 ether, per_day: 0.1 ether}
+  renewals: {deposit: 0.25 ether}
+  schedules: {deposit: 2 ether}
+""")
+CHAINS = (31_337, 31_338)
+
+
+class Interrupted(BaseException):
+    """Stands for Ctrl-C."""
+
+
+@dataclass
+class Author:
+    user: SafeUser
+    safes: dict[int, RealSafe]
+    account: Account
+    project: dict[str, Any]
+    sent: list[str]
+    """The function of each transaction that a key has sent."""
+    interrupts: bool = False
+
+    @property
+    def folder(self) -> Path:
+        return self.user.folder / "project"
+
+    @property
+    def mirror(self) -> str:
+        """No agent runs, so nothing requests the mirror."""
+        return self.user.safe.chain.rpc_url.replace("http", "https")
+
+    def write(self, code: int = 1) -> tuple[str, ...]:
+        """Write the project, and return the command that publishes it."""
+        (self.folder / "hourglass.yaml").write_text(yaml.safe_dump(self.project))
+        (self.folder / "w.py").write_text(SOURCE.format(code=code))
+        self.sent.clear()
+        return "release", "publish", "--force", "--no-wait", "--mirror", self.mirror
+
+    async def publish(self, code: int = 1) -> Any:
+        return await self.user.ask(*self.write(code), "--yes")
+
+    async def refusal(self) -> str:
+        with pytest.raises(ConfigError) as raised:
+            await self.publish()
+        assert self.sent == []
+        return raised.value.detail
+
+    async def gas(self, sponsor: object, chain_id: int) -> tuple[str, str, list[str]]:
+        shown = await self.user.ask("gas", "show", str(sponsor), "--chain", str(chain_id))
+        return shown["balance"], shown["daily limit"], [text.split(":")[0] for text in shown["covers"]]
+
+
+def feeds_of(answer: Any, name: str = "Price") -> dict[int, str]:
+    return {feed["chain id"]: feed["feed"] for feed in answer["feeds"] if feed["name"] == name}
+
+
+@pytest.fixture
+async def author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    # test_release_build.py covers the trial load.
+    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr(StreamMover, "live_payloads", AsyncMock(return_value={b""}))
+    async with Anvil.start() as home:
+        operator = OperatorRegistration(home.accounts[2].address, SecretKey(7), {1: (100,)})
+        deployed = await deploy_local(home, [operator], [home.accounts[1].address])
+        async with start_destination_chain(home, deployed, 1, is_ecdsa=False) as second:
+            first = await RealSafe.deploy(home)
+            safes = dict(zip(CHAINS, (first, await RealSafe.deploy(second.anvil, first.owners)), strict=True))
+            chain = deployed.settings(home.rpc_url, home.chain_id) | {"reports": str(second.reports)}
+            # A handover needs the setting `aggregators`, and the mock above connects to none.
+            settings = {"chain": chain, "chains": [second.settings()], "aggregators": [home.rpc_url]}
+            user = SafeUser(first, tmp_path, settings)
+            user.settings["key"] = {"file": user.key_file(deployed.admin)}
+            (tmp_path / "network.yaml").write_text(yaml.safe_dump(user.settings))
+            author, send = Author(user, safes, deployed.admin, deepcopy(PROJECT), []), TransactionSender.send
+
+            async def send_and_record(sender: Any, call: Call, *arguments: Any) -> Receipt:
+                receipt = await send(sender, call, *arguments)
+                author.sent.append(describe_call(call, sender.chain)[0])
+                if author.interrupts:
+                    raise Interrupted
+                return receipt
+
+            monkeypatch.setattr(TransactionSender, "send", send_and_record)
+            yield author
+
+
+async def test_every_kind_of_feed_is_deployed_and_covered_on_both_chains_and_a_rerun_sends_nothing(
+    author: Author,
+) -> None:
+    author.project["workflows"] += ["w.py:markets", "w.py:rates"]
+    for name in ("markets", "rates"):
+        author.project["policies"][name] = {"workflow": name, "operator_sets": [1]}
+        author.project["feeds"][name] = {"policy": name, "decimals": 8}
+    author.project["funding"]["gas_by_chain"] = {31_338: {"deposit": "0.2 ether"}}
+    answer = await author.publish()
+
+    kinds = {"Price": "GuardedStreamFeed", "markets": "KeyedFeed", "rates": "GuardedPriceFeed"}
+    steps = [(step["chain id"], step["step"]) for step in answer["plan"]]
+    for name, kind in kinds.items():
+        assert tuple(feeds_of(answer, name)) == CHAINS
+        assert tuple(chain_id for chain_id, text in steps if f"feed {name}, a {kind} " in text) == CHAINS
+    assert sum(int(step["wei"]) for step in answer["plan"]) == 295 * 10**16
+    streams = [[feeds_of(answer, name)[chain_id] for name in ("Price", "markets")] for chain_id in CHAINS]
+    deliveries = author.user.settings["chains"][0]["deliveries"]
+    assert await author.gas(author.account.address, 31_337) == ("0.5 ETH", "0.1 ETH", streams[0])
+    assert await author.gas(author.account.address, 31_338) == (
+        "0.2 ETH",
+        "0.02 ETH",
+        [*streams[1], deliveries],
+    )
+    assert (len(answer["schedules"]), len(answer["started"])) == (1, 1)
+
+    again = await author.user.ask(*author.write())
+    assert (author.sent, again["plan"], again["feeds"]) == ([], [], answer["feeds"])
+    await author.user.ask("workflow", "register", "w.py:ticker")
+    assert author.sent == []
+
+
+async def test_a_plan_needs_consent_and_shows_its_amounts_and_immutable_choices(author: Author) -> None:
+    ran = await author.user.run(*author.write())
+    assert (ran.exit_code, author.sent) == (2, [])
+    shown = " ".join(ran.output.split())
+    for text in (
+        *(
+            "31337, with deposits of 2.75 ETH",
+            "31338, with deposits of 0.5 ETH",
+            "0.1 ETH a day at up to 20 gwei",
+        ),
+        *(
+            "decimals 2",
+            "max_change 10%/1h",
+            "stale_after 70m",
+            "max_age 1m",
+            "max_table_age 10d",
+            "delay 1h",
+        ),
+        *("min_stake 50 (", "min_stake 10 (", f"proposer {author.account.address}"),
+    ):
+        assert text in shown
+
+
+async def test_an_interrupted_run_resumes_and_pays_nothing_twice(author: Author) -> None:
+    author.write()
+    author.interrupts, switch = True, None
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        while switch is None:
+            assert len(author.sent) < 30, author.sent
+            with suppress(Interrupted):
+                options = SwitchOptions(force=True)
+                switch = await publish_project(payer, author.folder, options, mirrors=[author.mirror])
+    author.interrupts = False
+    paying = "deposit", "create", "startNow", "setConsumer", "setStarter", "setTarget"
+    assert [author.sent.count(function) for function in paying] == [2, 2, 1, 2, 2, 2]
+    for feed in switch.declared.feeds:
+        assert await author.gas(payer.address, feed.chain_id) == ("0.5 ETH", "0.1 ETH", [str(feed.address)])
+    assert len(switch.declared.feeds) == 2
+
+
+async def test_a_rerun_neither_tops_up_nor_restarts_what_the_author_has_stopped(author: Author) -> None:
+    answer = await author.publish()
+    schedule = answer["schedules"][0]["schedule"]
+    await author.user.ask("gas", "withdraw")
+    await author.user.ask("workflow", "cancel", answer["started"][0])
+    ran = await author.user.run(*author.write())
+    assert (ran.exit_code, author.sent) == (0, [])
+    assert "holds 0 ETH of the declared 0.5 ETH" in " ".join(ran.output.split())
+    for command in ("pause", "delete"):
+        assert (await author.user.run("schedule", command, schedule)).exit_code == 0
+        await author.publish()
+        assert author.sent == []
+
+
+async def test_changed_limits_are_applied_without_a_new_release(author: Author) -> None:
+    first = await author.publish()
+    for budget in author.project["funding"].values():
+        budget["per_day"] = "0.05 ether"
+    author.project["feeds"]["Price"] |= {"chains": [31_337], "gas_limit": 600_000}
+    answer = await author.publish()
+    assert answer["digest"] == first["digest"]
+    assert author.sent == ["setConsumer", "setConsumer", "setTerms", "setLimits", "setLimits"]
+    assert feeds_of(answer) == {31_337: feeds_of(first)[31_337]}
+    assert (await author.gas(author.account.address, 31_337))[:2] == ("0.5 ETH", "0.05 ETH")
+
+
+async def test_a_changed_immutable_choice_is_refused_until_the_feed_is_replaced(author: Author) -> None:
+    old = feeds_of(await author.publish())
+    feed, policy = author.project["feeds"]["Price"], author.project["policies"]["Policy"]
+    for entry, setting, value in (
+        (feed, "max_change", "10%/2h"),
+        (feed, "min_stake", 20),
+        (feed, "payload", "BTC"),
+        (feed, "chains", [1]),
+        (policy, "delay", "2h"),
+        (author.project, "owners", {31_338: str(author.user.safe.address)}),
+        (feed, "decimals", 8),
+    ):
+        before = dict(entry)
+        entry[setting] = value
+        assert setting in await author.refusal()
+        entry.clear()
+        entry.update(before)
+    feed |= {"decimals": 8, "replaces": list(old.values())}
+    new = feeds_of(await author.publish())
+    assert tuple(new) == CHAINS
+    assert not {*new.values()} & {*old.values()}
+    assert "deposit" not in author.sent
+    assert (feeds_of(await author.publish()), author.sent) == (new, [])
+
+
+async def test_a_safe_launches_in_one_batch_per_chain_and_upgrades_in_two_rounds(author: Author) -> None:
+    user, safe = author.user, author.user.safe.address
+    async with open_silent_payer(load_network(user.folder / "network.yaml")) as payer:
+        allow = load_contract("WorkflowStateMachine").encode_call("authorizeWorkflowCreator", str(safe), True)
+        await payer.send(CallContract(payer.chain.state_machine, allow))
+
+    async def sign(code: int, *chain_ids: int) -> tuple[Any, list[tuple[int, list[str]]]]:
+        answer = await user.propose(*author.write(code))
+        for batch in answer["batches"]:
+            if batch["chain id"] in chain_ids:
+                await author.safes[batch["chain id"]].execute_file(batch["file"])
+        return answer["expected"], [(batch["chain id"], functions(batch)) for batch in answer["batches"]]
+
+    expected, batches = await sign(1, 31_337)
+    assert [chain_id for chain_id, _ in batches] == list(CHAINS)
+    # The source chain names a feed that its own chain does not have yet.
+    assert (await sign(1, 31_338))[1] == batches[1:]
+    for chain_id, feed in feeds_of(expected).items():
+        assert await author.gas(safe, chain_id) == ("0.5 ETH", "0.1 ETH", [feed])
+
+    assert (await sign(2, *CHAINS))[1] == [(31_337, ["announce", "propose"]), (31_338, ["propose"])]
+    for each in author.safes.values():
+        await each.chain.increase_time(3_601)
+    switch = ["registerWorkflow", "setConsumer", "setConsumer", "startNow"]
+    assert (await sign(2, *CHAINS))[1] == [(31_337, switch), (31_337, ["cancel"])]
+    upgraded, batches = await sign(2)
+    assert (batches, upgraded["feeds"]) == ([], expected["feeds"])
