@@ -143,6 +143,7 @@ nav:
           - reference/commands.md
           - reference/configuration.md
           - reference/avs-file.md
+          - reference/project-file.md
           - Reason codes: reasons.md
           - reference/metrics.md
           - reference/participation.md

@@ -8,6 +8,7 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules
 from hourglass.operations.feeds.bounds import Bounds
@@ -64,7 +65,7 @@ def describe_rules(rules: PolicyRules) -> dict[str, str]:
 
 def format_stake(stake: int) -> str:
     """Format a stake exactly, and also in units of 10^18, so that a missing factor stands out."""
-    return f"{stake:,} ({stake / 10**18:g} ether of shares)"
+    return f"{stake:,} ({format_units(stake, ETHER_DECIMALS, 4)} ether of shares)"
 
 
 async def find_differences(chain: EvmChain, contract: str, feed: Address, terms: Sequence[Term]) -> list[str]:

@@ -163,3 +163,10 @@ def test_oversized_project_names_the_file(tmp_path: Path, size: int) -> None:
 def test_too_many_files_are_rejected(tmp_path: Path) -> None:
     project(tmp_path, {f"f{index}": "" for index in range(MAX_FILES + 1)})
     assert rejection(tmp_path).reason is Reason.BUNDLE_TOO_LARGE
+
+
+def test_feeds_and_funding_are_no_part_of_a_release(tmp_path: Path) -> None:
+    before, after = "workflows: [workflow.py]\n\n", "# feeds: none\ndev:\n  feeds: 1\n"
+    text = f"{before}feeds:\n  Price:\n\n    decimals: 2 # cents\n\n{after}funding: {{gas:\n  {{deposit: 1 ether}}}}"
+    files = read_project(project(tmp_path, {"hourglass.yaml": text, "other.yaml": text}), ReleaseConfig())
+    assert files == {"hourglass.yaml": (before + after).encode(), "other.yaml": text.encode()}
