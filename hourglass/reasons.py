@@ -339,7 +339,10 @@ class Reason(Enum):
         "stream_stalled", Fault.WORLD,
         "A stream has stopped producing values.",
         "Too many operators are down, their data sources hang, or the nodes cannot reach the bus or the chain.",
-        "Run `hourglass why EXECUTION`, and contact the operators that it names. The stream resumes without a restart.",
+        (
+            "Run `hourglass why EXECUTION`, and contact the operators that it names. The stream resumes when they "
+            "return. If they have left the operator set, start a new execution."
+        ),
     )
     STREAM_NOT_STARTED = (
         "stream_not_started", Fault.AUTHOR,
@@ -978,8 +981,8 @@ class Reason(Enum):
         ),
         (
             "Ask the AVS why it stopped, and wait until its owner has run `hourglass guardian resume`. A running "
-                "stream then updates its feeds by itself: do not start it again. For a phase's result, start a new "
-                "execution."
+                "stream then updates its feeds by itself: do not start it again, unless aggregators report "
+                "`stream_table_rejected` or `stream_disarmed`. For a phase's result, start a new execution."
         ),
     )
     VERSION_NOT_TRUSTED = (

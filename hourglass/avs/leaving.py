@@ -178,7 +178,8 @@ class Leaving:
 
     async def _read_duties(self, departure: Departure) -> None:
         waits = [wait async for wait in self._await_tables()]
-        departure.attempts = await find_open_attempts(self.source, self.operator, self.sets, self.progress)
+        attempts = await find_open_attempts(self.source, self.sets, self.progress)
+        departure.attempts = [attempt for attempt in attempts if self.operator in attempt.table.members]
         if departure.attempts:
             count, end = len({each.execution for each in departure.attempts}), departure.attempts[-1].deadline
             text = f"Executions that count the operator's stake: {count:,}, until {format_timestamp(end)} at most."

@@ -106,7 +106,7 @@ def _show(output: Format, operator: Address, sent: list[str], departure: "Depart
             "execution": f"0x{attempt.execution.hex()}",
             "phase": attempt.phase,
             "deadline": format_timestamp(attempt.deadline),
-            "quorum without you": attempt.has_quorum_without,
+            "quorum without you": attempt.has_quorum_without({operator}),
         }
         for attempt in departure.attempts
     ]

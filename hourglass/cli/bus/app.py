@@ -58,7 +58,16 @@ async def init(
         list[str] | None,
         typer.Option(
             "--operator",
-            help="Operator address to admit. Default: all operators in the latest operator tables.",
+            help="Operator address to admit. Default: all operators in the latest operator tables, and in the tables "
+            "of running executions.",
+        ),
+    ] = None,
+    revoked: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--revoke",
+            help="Address of an operator that gets no access, even if a table counts its stake. Name all such "
+            "operators, because the option replaces the saved list. Saved for later runs.",
         ),
     ] = None,
     aggregators: Annotated[
@@ -185,7 +194,8 @@ async def init(
     needs.
 
     Run this command again whenever an operator set changes, then reload the servers. Existing nodes keep their keys,
-    new nodes get a key, and removed nodes lose access. The command prints the changes.
+    new nodes get a key, and removed nodes lose access. An operator that has left keeps its access while a running
+    execution counts its stake. The command prints the changes.
 
     Some options are saved for later runs. Omit such an option to keep its saved value, repeat it to give several
     values, or pass an empty value to clear it.
@@ -194,6 +204,7 @@ async def init(
         folder,
         {
             "operator_sets": operator_sets,
+            "revoked": revoked,
             "hosts": hosts,
             "port": port,
             "listen": listen,
@@ -221,6 +232,7 @@ async def init(
         options.bucket_mib * MIB,
         options.observer_creators,
         options.stream_admins,
+        options.revoked,
     )
     with show_progress("Reading the operator sets from the chain"):
         members = await find_members(wanted, context.chain, is_new_bus=not has_operators(folder))

@@ -8,14 +8,12 @@ from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES
 from hourglass.bus.node_keys import check_public_key
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.cli.bus.operators import read_operators
 from hourglass.cli.bus.saved_options import ALL_AGGREGATORS, FIRST_AGGREGATOR, NO_AGGREGATOR
 from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
 from hourglass.cli.common.screen import print_note
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import Address
 from messages.node_permissions import (
     StreamRights,
     agent_users,
@@ -26,10 +24,9 @@ from messages.node_permissions import (
     bucket_admin_name,
     observer_access,
 )
-from messages.subjects import aggregator_consumer_name
+from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 OBSERVER_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]+")
-OperatorSets = tuple[OperatorSetId, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +42,7 @@ class NamedMembers:
     bucket_bytes: int = DEFAULT_BUCKET_BYTES
     observer_creators: Mapping[str, str] = field(default_factory=dict)
     stream_admins: tuple[str, ...] = (FIRST_AGGREGATOR,)
+    revoked: tuple[str, ...] = ()
 
 
 async def find_members(
@@ -61,9 +59,13 @@ async def find_members(
         chain = await connect()
         (default_avs,) = map(str, await chain.view(chain.machine, chain.state_machine, "avs"))
     sets = tuple(parse_operator_set(text, default_avs) for text in named.operator_sets)
+    revoked = frozenset(map(parse_address_argument, named.revoked))
     sets_by_operator = {
         parse_address_argument(text): sets for text in named.operators
-    } or await _read_operators(await connect(), sets, is_new_bus)
+    } or await read_operators(await connect(), sets, revoked, is_new_bus)
+    # Only a note, because a saved operator leaves the tables sooner or later.
+    for absent in sorted(revoked - sets_by_operator.keys()):
+        print_note(f"! --revoke {absent} is not one of the bus's operators, and has no effect.")
     aggregators = (
         tuple(map(parse_address_argument, named.aggregators)) or await (await connect()).aggregators()
     )
@@ -75,6 +77,7 @@ async def find_members(
     plans = {
         name: access
         for operator, operator_sets in sets_by_operator.items()
+        if operator not in revoked
         for name, access in agent_users(operator, operator_sets).items()
     }
     plans |= {
@@ -90,6 +93,12 @@ async def find_members(
         plans[author_name(creator)] = author_access(creator, named.bucket_bytes)
         plans[bucket_admin_name(creator)] = bucket_admin_access(creator, named.bucket_bytes)
     keys = dict(map(_parse_public_key, named.public_keys))
+    for operator in revoked:
+        if any(name.startswith(agent_consumer_name(operator)) for name in keys):
+            raise invalid_config_error(
+                f"--public-key: {operator} is revoked. To admit it again, pass --revoke with only the operators that "
+                'stay revoked, or --revoke "".'
+            )
     if unknown_nodes := sorted(keys.keys() - plans.keys()):
         raise unknown_name_error(
             f"--public-key {unknown_nodes[0]}: unknown node; expected one of {', '.join(sorted(plans))}."
@@ -126,33 +135,6 @@ def _assign_stream_rights(
                 "bus has lost one. If you do not run it, or run several, name yours with --stream-admin."
             )
     return rights
-
-
-async def _read_operators(
-    chain: EvmChain, sets: OperatorSets, is_new_bus: bool
-) -> dict[Address, OperatorSets]:
-    """Map each operator in the latest operator tables to the operator sets that it belongs to."""
-    sets_by_operator: dict[Address, OperatorSets] = {}
-    for operator_set in sets:
-        state = await operator_set_state(chain, operator_set)
-        if state.reference_timestamp is None and not is_new_bus:
-            detail = (
-                f"{operator_set} has no table, so its operators would lose access to the bus: wait for its first "
-                "table, omit the set, or name each --operator."
-            )
-            raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
-        if not any(state.total_weights):
-            # A new AVS needs its bus, and the bus's certificate, before it invites operators.
-            print_note(
-                f"! {operator_set} has no operator in its table yet. Run this command again once it has."
-            )
-            continue
-        if (table := state.table) is None:
-            detail = f"The operators in {operator_set} are unknown: set `chain.eigenlayer`, or name each --operator."
-            raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
-        for operator in table.operators:
-            sets_by_operator[operator.address] = (*sets_by_operator.get(operator.address, ()), operator_set)
-    return sets_by_operator
 
 
 def _parse_public_key(text: str) -> tuple[str, str]:

@@ -27,6 +27,7 @@ class BusOptions(StrictModel):
     """The options of `hourglass bus init`, unparsed."""
 
     operator_sets: tuple[str, ...] = ()
+    revoked: tuple[str, ...] = ()
     hosts: tuple[str, ...] = DEFAULT_HOSTS
     port: int = PORT
     listen: str = ALL_INTERFACES

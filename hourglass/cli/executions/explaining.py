@@ -6,16 +6,21 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from hourglass.chain.client import EvmChain
+from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.delivery_states import DeliveryState, read_delivery_states
 from hourglass.cli.common.open_records import find_task_attempt, open_records
+from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.arguments import resolve_phase
+from hourglass.records.departures import REPLACE_ADVICE, Departures, find_departures, missing_operators
 from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
 from hourglass.records.node_logs import log_files
+from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import PhaseIndex
@@ -44,7 +49,25 @@ async def explain(
             index = resolve_phase(workflow.definition, phase)
         explanation = await explain_execution(log, sources, execution_id, index, attempt)
         states = await read_delivery_states(chain, log, network, execution_id) or {}
-    return explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
+        departures = await _read_departures(chain, explanation.verdict)
+    row = explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
+    if departures is not None:
+        row["sentence"] += f" {departures.describe(network.names)}"
+        row["departed"] = [str(operator) for operator in departures.operators]
+        if departures.blocks_quorum:
+            row["advice"] = REPLACE_ADVICE
+    return row
+
+
+async def _read_departures(chain: EvmChain, verdict: Verdict | None) -> Departures | None:
+    """Return the missing operators that have left the set. Returns None if the latest table is unknown."""
+    if verdict is None or not missing_operators(verdict):
+        return None
+    try:
+        latest = (await operator_set_state(chain, verdict.attempt.table.operator_set)).table
+    except ChainError:
+        return None  # The explanation is true without this addition.
+    return None if latest is None else find_departures(verdict, latest.members)
 
 
 async def _explain_schedule(context: Context, address: str) -> dict[str, Any]:
