@@ -99,6 +99,7 @@ nav:
           - developers/launch.md
           - developers/safe-and-guardian.md
           - developers/check-an-avs.md
+          - developers/replace-an-operator.md
           - developers/replay.md
           - developers/performers.md
           - developers/slashing-and-rewards.md
@@ -116,6 +117,7 @@ nav:
           - operators/keys.md
           - operators/secure-the-bus.md
           - operators/other-chains.md
+          - operators/rpc-endpoints.md
           - operators/rpc-requests.md
           - operators/systemd.md
           - operators/kubernetes.md
@@ -144,6 +146,10 @@ nav:
           - reference/configuration.md
           - reference/avs-file.md
           - reference/project-file.md
+          - reference/avs-checks.md
+          - reference/safe-batches.md
+          - reference/bus.md
+          - reference/aggregator.md
           - Reason codes: reasons.md
           - reference/metrics.md
           - reference/participation.md
