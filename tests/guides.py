@@ -21,3 +21,8 @@ def done(shell: Shell, line: str, address: str = "") -> str:
     finished = shell.run(*shlex.split(line.replace("0x…", address), comments=True)[1:])
     assert finished.returncode == 0, finished.stdout + finished.stderr
     return finished.stdout
+
+
+def uncomment_funding(project_file: str) -> str:
+    """Return a template's `hourglass.yaml` with the `funding` that it suggests."""
+    return re.sub(r"(?m)^# (?=funding:|  \w+: \{deposit)", "", project_file)

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 from commands import PATIENCE_S, run
+from guides import uncomment_funding
 
 from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
@@ -27,15 +28,11 @@ def written_commands(project: Path) -> tuple[dict[str, str], list[list[str]]]:
     return variables, [line[1:] for line in lines if line[0] == "hourglass"]
 
 
-def paying_commands(project: Path, schedule: str, feed: str) -> list[list[str]]:
-    """The commands of the README's section about starting the feed, with their addresses filled in."""
-    section = (project / "README.md").read_text("utf-8").partition("## Start and pay for the feed")[2]
-    script = section.split("```")[1].replace("0x…", feed, 1).replace("0x…", schedule)
-    return [shlex.split(line, comments=True)[1:] for line in script.splitlines()[1:]]
-
-
 def write_down(network: LocalNetwork, project: Path) -> None:
-    """What the README asks for: the network, the policy's owner and stake, and the key. The delay is shortened."""
+    """What the README asks for: the network, the policy's owner and stake, the funding and the key.
+
+    The delay is shortened.
+    """
     settings = yaml.safe_load((project / "network.yaml").read_text("utf-8"))
     deployed = network.deployment
     settings["chain"] |= {
@@ -52,6 +49,7 @@ def write_down(network: LocalNetwork, project: Path) -> None:
     code = (project / "workflow.py").read_text("utf-8")
     staked = code.replace("operator_set=1,", "operator_set=1, required_stake=1,")
     (project / "workflow.py").write_text(staked, "utf-8")
+    rules = uncomment_funding(rules)
     owners = f'owners: {{{CHAIN_ID}: "{network.anvil.accounts[1].address}"}}'
     (project / "hourglass.yaml").write_text(rules.replace("owners: {}", owners), "utf-8")
     key = project / "owner.key"
@@ -80,12 +78,9 @@ async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
         # Operators get the code only as a release.
         operators = tuple(replace(operator, workflows=(), releases={}) for operator in plan.operators)
         async with start_local(replace(plan, operators=operators, free_feeds=False), prepare=prepare):
-            for command in commands[1:]:
-                await follow(command)
+            (publish,) = commands[1:]
+            await follow([*publish[: publish.index("--deposit")], "--yes"])
             feed = json.loads((project / "addresses.json").read_text("utf-8"))[str(CHAIN_ID)]["Feed"]
-            (schedule,) = json.loads(await follow(["schedule", "list", "-o", "json"]))
-            for command in paying_commands(project, schedule["schedule"], feed):
-                await follow(command)
             async with asyncio.timeout(PATIENCE_S):
                 while not (shown := json.loads(await follow(["consumer", feed, "-o", "json"])))["answer"]:
                     await asyncio.sleep(1)

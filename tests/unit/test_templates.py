@@ -7,7 +7,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from guides import blocks
+from guides import blocks, uncomment_funding
 
 from hourglass.errors import ConfigError
 from hourglass.operations.feeds.unguarded import is_unguarded_consumer
@@ -128,3 +128,12 @@ def test_a_folder_in_use_and_names_that_nothing_can_have_are_refused(tmp_path: P
         with pytest.raises(ConfigError, match=reason):
             write_project(tmp_path / folder, template)
     assert [path.name for path in tmp_path.iterdir()] == ["mine"]
+
+
+@pytest.mark.parametrize("template", templates())
+def test_the_suggested_funding_is_valid_once_uncommented(template: str, tmp_path: Path) -> None:
+    write_project(folder := tmp_path / "my-service", template)
+    assert load_project(folder).funding.schedules is None
+    file = folder / "hourglass.yaml"
+    file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
+    assert load_project(folder).funding.schedules is not None

@@ -16,5 +16,9 @@ contracts: {}
   # and the seconds from the phase's start in which its result must arrive.
   # Till: [Till, [$deliveries, $creator, service-name, $Policy, 0, $no_payload, 3600]]
 
+# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# funding:
+#   schedules: {deposit: 0.5 ether} # pays for the executions
+
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

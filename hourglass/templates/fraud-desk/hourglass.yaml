@@ -19,5 +19,9 @@ stand_ins:
   # A mock of your token for local networks. For a real network, add the token's address to addresses.json.
   Token: [Coin, $creator]
 
+# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# funding:
+#   schedules: {deposit: 0.5 ether} # pays for the executions
+
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

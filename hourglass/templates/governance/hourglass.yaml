@@ -22,5 +22,9 @@ stand_ins:
   Token: [Coin, $creator]
   Protocol: [Coin, $creator]
 
+# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# funding:
+#   schedules: {deposit: 0.5 ether} # pays for the executions
+
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

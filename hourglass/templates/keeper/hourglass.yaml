@@ -18,5 +18,9 @@ stand_ins:
   # A mock of your Automation-compatible contract for local networks. For a real network, add its address to addresses.json.
   Target: [Auctions]
 
+# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# funding:
+#   schedules: {deposit: 0.5 ether} # pays for the executions
+
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

@@ -43,5 +43,11 @@ contracts:
 release:
   exclude: [web] # operators do not need the page
 
+# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# funding:
+#   gas: {deposit: 0.5 ether, per_day: 0.05 ether, interval_s: 12} # reimburses the updates of Feed
+#   renewals: {deposit: 0.5 ether} # restarts the stream if a chain rejects its operator table
+#   schedules: {deposit: 2 ether} # pays for the executions
+
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

@@ -18,5 +18,9 @@ stand_ins:
   # A mock of your protocol for local networks. For a real network, add the protocol's address to addresses.json.
   Vault: [Vault, $creator]
 
+# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# funding:
+#   schedules: {deposit: 2 ether} # pays for the executions
+
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

@@ -21,5 +21,9 @@ stand_ins:
   Steady: [InterestVault, $Token, 4]
   Bold: [InterestVault, $Token, 1]
 
+# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# funding:
+#   schedules: {deposit: 2 ether} # pays for the executions
+
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

@@ -74,7 +74,8 @@ class Author:
     project: dict[str, Any]
     sent: list[str]
     """The function of each transaction that a key has sent."""
-    interrupts: bool = False
+    stops_after: tuple[str, ...] = ()
+    """The functions whose transactions interrupt the command."""
 
     @property
     def folder(self) -> Path:
@@ -134,7 +135,7 @@ async def author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
             async def send_and_record(sender: Any, call: Call, *arguments: Any) -> Receipt:
                 receipt = await send(sender, call, *arguments)
                 author.sent.append(describe_call(call, sender.chain)[0])
-                if author.interrupts:
+                if author.sent[-1] in author.stops_after:
                     raise Interrupted
                 return receipt
 
@@ -199,19 +200,19 @@ async def test_a_plan_needs_consent_and_shows_its_amounts_and_immutable_choices(
 
 async def test_an_interrupted_run_resumes_and_pays_nothing_twice(author: Author) -> None:
     author.write()
-    author.interrupts, switch = True, None
+    author.stops_after, switch = ("registerWorkflow", "setConsumer", "deposit", "create", "startNow"), None
     async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
         while switch is None:
             assert len(author.sent) < 30, author.sent
             with suppress(Interrupted):
                 options = SwitchOptions(force=True)
                 switch = await publish_project(payer, author.folder, options, mirrors=[author.mirror])
-    author.interrupts = False
     paying = "deposit", "create", "startNow", "setConsumer", "setStarter", "setTarget"
     assert [author.sent.count(function) for function in paying] == [2, 2, 1, 2, 2, 2]
     for feed in switch.declared.feeds:
         assert await author.gas(payer.address, feed.chain_id) == ("0.5 ETH", "0.1 ETH", [str(feed.address)])
     assert len(switch.declared.feeds) == 2
+    assert author.sent.count("registerWorkflow") == 1
 
 
 async def test_a_rerun_neither_tops_up_nor_restarts_what_the_author_has_stopped(author: Author) -> None:
