@@ -2,10 +2,11 @@
 
 import asyncio
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network
+from commands import Shell, local_network, until
 from fee_vaults import open_vault_of_network
 
 from hourglass.chain.calls import ExecuteWorkflow
@@ -20,10 +21,12 @@ from hourglass.extensions.insurance.contract import (
     started_execution_id,
 )
 from hourglass.operations.progress import Progress
+from hourglass.testing.development_chain import DevelopmentChain
 
 pytestmark = pytest.mark.slow
 
 COVERED = f"{Path(__file__).parent / 'workflows' / 'covered.py'}:covered"
+PHASE_TIMEOUT_S = 300
 
 
 @pytest.fixture(scope="module")
@@ -31,6 +34,11 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
     with local_network(tmp_path_factory.mktemp("network"), COVERED, operators=1) as opened:
         opened.ask("workflow", "register", COVERED)
         yield opened
+
+
+async def let_phases_time_out(network: Path) -> None:
+    async with DevelopmentChain.connect(load_network(network).chain.rpc_url) as chain:
+        await chain.increase_time(PHASE_TIMEOUT_S + 1)
 
 
 async def sell_as_the_first_version(network: Path) -> str:
@@ -63,7 +71,12 @@ def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
     assert "No offer covers 0.5 ETH" in nobody
     shell.ask("cover", "offer", *terms, "-i", "work")
 
-    failed = shell.run("workflow", "execute", "covered", "-i", "fail", "--cover", "0.5", "-o", "json")
+    failing = "workflow", "execute", "covered", "-i", "fail", "--cover", "0.5", "-o", "json"
+    with ThreadPoolExecutor() as pool:
+        executing = pool.submit(shell.run, *failing)
+        until("the sale", lambda: "4.5 ETH" in {one["free"] for one in shell.ask("cover", "list", "covered")})
+        asyncio.run(let_phases_time_out(shell.network_file))
+        failed = executing.result()
     assert failed.returncode == 1, failed.stderr
     assert "Covered for 0.5 ETH: 0.01 ETH" in failed.stderr
     assert "Consumers now accept" in failed.stderr
@@ -89,7 +102,7 @@ def test_cover_that_the_first_version_sold_is_honoured(shell: Shell) -> None:
     listed = shell.run("cover", "list")
     assert "1 ETH of your deposit still backs offers in an earlier contract" in listed.stderr
     assert shell.run("workflow", "execute", "covered", "-i", "work").returncode == 0
-    # The execution before has failed by now: the phase had as long as this one, and less.
+    asyncio.run(let_phases_time_out(shell.network_file))
     until_failed = shell.run("status", execution, "--watch")
     assert until_failed.returncode == 1, until_failed.stdout
     assert shell.ask("cover", "claim", execution)["paid out"] == "1 ETH"

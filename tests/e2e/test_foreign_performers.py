@@ -20,13 +20,14 @@ from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_loc
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import BasisPoints, OperatorSetId
+from hourglass.workflow.identifiers import BasisPoints, ExecutionId, OperatorSetId
 
 pytestmark = pytest.mark.slow
 
 SPEC = f"{WORKFLOWS / 'foreign.py'}:shared"
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
 EVERYBODY = BasisPoints(9_500)
+SLA_S = 600
 Code = Mapping[str, Any]
 
 
@@ -105,7 +106,7 @@ async def test_killed_in_the_middle_of_a_task_it_is_done_after_all_and_a_false_a
 ) -> None:
     codes = [await foreign_performers() for _ in WEIGHTS]
     async with (
-        playing(codes, TaskTerms(sla_s=12)) as (play, mailbox),
+        playing(codes, TaskTerms(sla_s=SLA_S)) as (play, mailbox),
         witness(play.network) as heard,
     ):
         stolen = await create(play, mailbox, b"wrong-id")
@@ -113,9 +114,22 @@ async def test_killed_in_the_middle_of_a_task_it_is_done_after_all_and_a_false_a
         dying = await create(play, mailbox, deadly)
         done = await until_over(play, mailbox, dying)
         assert (done.status, done.result) == (TaskStatus.VERIFIED, deadly[::-1])
-        everything = set[str]().union(*(said(play, one.name) for one in play.network.agents))
-        assert {"performer_crashed", "performer_wrong_answer"} <= everything
-        assert "the performer is started again" in everything
+
+        async def is_logged() -> bool:
+            everything = set[str]().union(*(said(play, one.name) for one in play.network.agents))
+            return {
+                "performer_crashed",
+                "performer_wrong_answer",
+                "the performer is started again",
+            } <= everything
+
+        async def is_false_answer_refused() -> bool:
+            reasons = await play.reasons(ExecutionId(stolen), 0)
+            return list(reasons.values()) == ["performer_wrong_answer"] * len(WEIGHTS)
+
+        await play.until("the crash and the restart in a log", is_logged)
+        await play.until("every operator to refuse the false answer", is_false_answer_refused)
+        await play.network.anvil.increase_time(SLA_S + 1)
         assert (await until_over(play, mailbox, stolen)).status is TaskStatus.EXPIRED
         assert not heard.slots_signed_twice()
         assert not [one for one in heard.attestations if one.slot.execution_id == stolen]

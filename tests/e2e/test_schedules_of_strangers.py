@@ -34,7 +34,7 @@ from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
 
-SHORT = f"{WORKFLOWS / 'short_moved.py'}:moved"
+MOVED = f"{WORKFLOWS / 'moved.py'}:moved"
 AUDIT = f"{WORKFLOWS / 'audit.py'}:audit"
 ORACLE, DESK = (f"{WORKFLOWS / 'after.py'}:{name}" for name in ("oracle", "desk"))
 SINGLE = f"{WORKFLOWS / 'single.py'}:single"
@@ -167,7 +167,7 @@ async def test_after_trigger_ignores_third_party_results_and_accepts_trusted_sta
 
 @pytest.mark.slow
 async def test_event_started_too_early_is_restarted_and_an_old_event_is_not() -> None:
-    async with scene(SHORT) as on:
+    async with scene(MOVED) as on:
         receipt = await on.me.send(CallContract(on.emitter, numbers(7)))
         waits = await on.waiting(on.me)
         old = StartingEvent(on.emitter, receipt.tx_hash, 0, on.awaited.topics, (7).to_bytes(32, "big"))
@@ -183,6 +183,7 @@ async def test_event_started_too_early_is_restarted_and_an_old_event_is_not() ->
         raw = await sender.sign_transaction(Transaction(on.chain.chain_id, on.emitter, numbers(666), 0, fees))
         early = StartingEvent(on.emitter, keccak(raw), 0, on.awaited.topics, (666).to_bytes(32, "big"))
         too_early = await on.start_as_stranger(waits, early)
+        await on.play.network.anvil.increase_time(601)
         for one in (refused, too_early):
             assert await on.play.until_ended(one.execution_id) is ExecutionStatus.FAILED
         await on.chain.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
@@ -201,7 +202,7 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
 ) -> None:
     if is_released:
         deploy_released_schedules(monkeypatch)
-    async with scene(SHORT, SINGLE) as on:
+    async with scene(MOVED, SINGLE) as on:
         creator, now = on.play.admin.address, (await on.chain.head()).timestamp
         # The list's length is what creating so many leaves behind.
         for slot in (0, 1):
@@ -227,7 +228,7 @@ async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     deploy_released_schedules(monkeypatch)
-    async with scene(SHORT) as on:
+    async with scene(MOVED) as on:
         # It may spend nothing, which only shows when it is to pay.
         unpaid = await on.waiting(on.stranger, SpendingLimits(1, LIMITS.max_gas_price_wei))
         assert unpaid.at_least is None, "only the first release's contract pays after the start"

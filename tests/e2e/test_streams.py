@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from commands import run
 from e2e.long_stream import running
+from effort import PATIENCE
 from local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.chain.calls import CallContract
@@ -21,8 +22,9 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams import FINAL_MARGIN_S
 
-LONGEST_GAP_S = 20
+LONGEST_GAP_S = 20 * PATIENCE
 """A machine that is busy with other tests misses some ticks."""
 
 
@@ -81,6 +83,8 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
         assert told["believes"].startswith("66.67 % of operator set 0x")
         (latest_time,) = await play.chain.view(contract, feed, "latestRound")
         assert latest_time == json.loads(brought)["time"] > updated_at
+        last_tick_ends = (await play.phase(execution, 0)).deadline - FINAL_MARGIN_S
+        await play.network.anvil.increase_time(last_tick_ends - (await play.chain.head()).timestamp)
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
     times = [one.time.timestamp() for one in seen]
     assert max(later - earlier for earlier, later in pairwise(times)) <= LONGEST_GAP_S

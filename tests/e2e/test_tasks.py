@@ -18,7 +18,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import BlockNumber, OperatorSetId
+from hourglass.workflow.identifiers import BlockNumber, ExecutionId, OperatorSetId
 
 pytestmark = pytest.mark.slow
 
@@ -115,15 +115,18 @@ async def test_tasks_of_an_operator_set_on_ecdsa(witness: Witnessing) -> None:
 
 
 async def test_a_task_that_too_few_answer_expires_and_the_silent_are_named() -> None:
-    async with playing(TaskTerms(sla_s=4)) as (play, mailbox):
+    async with playing(TaskTerms(sla_s=600)) as (play, mailbox):
         for number in (1, 2):
             await play.agent(number).kill()
         task = await create(play, mailbox, b"nobody cares")
+        await play.until_signed(ExecutionId(task), 0, 3)
+        await play.network.anvil.increase_time(601)
         (over,) = await until_over(play, mailbox, task)
         assert over.status is TaskStatus.EXPIRED
 
         async def told() -> bool:
-            return any(one.get("reason") == "task_expired" for one in notes(play, "aggregator-1"))
+            reasons = [one.get("reason") for one in notes(play, "aggregator-1")]
+            return "task_expired" in reasons and reasons.count("no_answer") >= 2
 
         await play.until("the aggregator to say so", told)
         silent = {

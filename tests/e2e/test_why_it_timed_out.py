@@ -134,6 +134,7 @@ async def test_an_expired_task_is_explained_too_and_what_cannot_be_answered_is_a
         assert (open_["type"], open_["status"]) == ("TASK", "CREATED")
         assert await ask(play, "debug", "--timeout-analysis", "--execution-id", identity) == []
 
+        await play.until_signed(ExecutionId(task), 0, 4)
         await network.anvil.increase_time(601)
 
         async def over() -> bool:

@@ -5,7 +5,7 @@ from hourglass import Context, Workflow
 covered = Workflow("covered", timeout=600)
 
 
-@covered.immediate(operator_set=1, threshold="66.67%", timeout=4)
+@covered.immediate(operator_set=1, threshold="66.67%", timeout=300)
 async def work(ctx: Context) -> int:
     """Nothing but the end that the payload asks for."""
     if ctx.payload == b"fail":
