@@ -38,7 +38,7 @@ PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
 
 @pytest.fixture(scope="module")
 def gates(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
-    """What each operator waits for in `single`."""
+    """What each operator waits for in `single`, and in the last phase of `five`."""
     folder = tmp_path_factory.mktemp("gates")
     return [folder / f"operator-{number}" for number, _ in enumerate(STAKES, start=1)]
 
@@ -91,9 +91,14 @@ async def overheard(play: LocalNetworkDriver) -> Witness:
 
 
 async def test_all_five_types_run_together_in_three_overlapping_sets_with_a_broken_operator(
-    play: LocalNetworkDriver,
+    play: LocalNetworkDriver, closed: list[Path]
 ) -> None:
     execution = await play.execute(FIVE, b"ETH/USD")
+    # The broken operator answers first, since it would sign nothing once the phase is over.
+    closed[BROKEN - 1].touch()
+    await play.until_signed(execution, 4, 1)
+    for gate in closed:
+        gate.touch()
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
     phases = [await play.phase(execution, index) for index in range(5)]
     assert decode_series(phases[0].result).ticks == 2

@@ -32,6 +32,8 @@ pytestmark = [
 STAKES = (400, 300, 120, 100, 80)
 """The first two are a quorum."""
 LATE, WRONG, SILENT = 3, 4, 5
+QUORUM_GATE = "quorum"
+"""The file that the first operator waits for, so that the phase is open until the wrong one has signed."""
 
 
 @pytest.fixture
@@ -43,6 +45,7 @@ def gate(tmp_path: Path) -> Path:
 async def network_with_three_culprits(start: Start, workflows: Path, gate: Path) -> LocalNetworkDriver:
     spec, bad = f"{workflows / 'single.py'}:single", f"{workflows / 'misbehaving.py'}:single"
     environments: list[dict[str, str]] = [{"GATE": ""} for _ in STAKES]
+    environments[0] = {"GATE": str(gate.with_name(QUORUM_GATE))}
     environments[LATE - 1] = {"GATE": str(gate)}
     environments[WRONG - 1] = {"MISBEHAVIOUR": "answers something else"}
     play = await start(
@@ -105,6 +108,8 @@ async def test_the_silent_the_late_and_the_wrong_are_told_apart_by_the_bus_and_b
 ) -> None:
     play = await network_with_three_culprits(start, workflows, gate)
     execution = await play.execute(f"{workflows / 'single.py'}:single", b"x")
+    await play.until_signed(execution, 0, 2)
+    gate.with_name(QUORUM_GATE).touch()
     await until_late(play, execution, gate)
     by_name = {"operator-1": "in_time", "operator-2": "in_time"}
     culprits = {"operator-3": "late", "operator-4": "wrong", "operator-5": "silent"}
@@ -181,7 +186,12 @@ async def test_phases_and_their_ticks_and_plain_tasks_count_on_both_curves(
             TransactionSender(chain, network.deployment.admin),
             network.deployment.operator_set_id(1),
         )
+        # Without money the aggregator keeps the task open, although two of the three signatures would do.
+        aggregator = network.aggregators[0].account.address
+        await network.anvil.fund(aggregator, 0)
         task = await create_task(sender, mailbox, which, b"task")
+        await play.until_signed(ExecutionId(task), 0, len(operators))
+        await network.anvil.fund(aggregator, 100 * 10**18)
         execution = await play.execute(spec, b"x")
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
         ticks = decode_series((await play.phase(execution, 1)).result).count

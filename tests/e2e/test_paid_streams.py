@@ -37,6 +37,8 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
 )
 
+pytestmark = pytest.mark.timeout(240)
+
 FILE = WORKFLOWS / "paid_ticker.py"
 STAKES = (500, 250, 150, 100)
 """The first two operators are a quorum. The last one is absent."""
@@ -112,7 +114,7 @@ async def paid_service(workflow: str, is_ecdsa: bool) -> AsyncIterator[Service]:
         await sender.send(fees.build_set_rate_call(None, RATE))
         await sender.send(fees.build_set_vault_call())
         try:
-            async with asyncio.timeout(20 + 20 * PATIENCE):
+            async with asyncio.timeout(90 * PATIENCE):
                 yield Service(
                     network, chain, FeeVault(chain, fees.vault), StreamMeter(chain, fees.meter), workflow
                 )
@@ -213,6 +215,10 @@ async def test_an_honest_aggregator_pays_the_operators_that_another_leaves_out()
     async with paid_service("paid", is_ecdsa=True) as service:
         liar = service.network.aggregators[1]
         await liar.process.kill()
+        # Without money, the honest aggregator cannot settle the first period before the liar does.
+        honest = service.network.aggregators[0].account.address
+        funds_wei = await service.balance(honest)
+        await service.network.anvil.fund(honest, 0)
         stream = await service.start()
         while (latest := await service.latest(stream)).get("tick", 0) < RATE.period_s:
             await asyncio.sleep(0.05)
@@ -221,6 +227,7 @@ async def test_an_honest_aggregator_pays_the_operators_that_another_leaves_out()
         everybody = dict.fromkeys(range(len(STAKES)), proof.tick)
         call = service.meter.build_settle_call(stream, 1, signed, everybody)
         await TransactionSender(service.chain, liar.account).send(call)
+        await service.network.anvil.fund(honest, funds_wei)
 
         while len(periods := await service.periods(stream)) < 3:
             await asyncio.sleep(0.5)

@@ -1,9 +1,11 @@
 """The demo's workflow, over real processes, a real bus and a real chain."""
 
+import asyncio
+from functools import partial
 from pathlib import Path
 
 import pytest
-from local_network_driver import Start
+from local_network_driver import LocalNetworkDriver, Start
 
 from hourglass.cli.local.dev import EXAMPLES, FEED_SEED
 from hourglass.testing.price_feed import NOISE_CENTS, SERIES_CENTS, serve_prices
@@ -15,10 +17,29 @@ WORKFLOW = f"{EXAMPLES}/price_agreement/workflow.py:oracle"
 BROKEN = f"{EXAMPLES}/price_agreement/broken.py:oracle"
 
 
+async def waiting_transactions(play: LocalNetworkDriver) -> int:
+    return int((await play.network.anvil.request("txpool_status"))["pending"], 16)
+
+
 async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(start: Start) -> None:
     async with serve_prices(FEED_SEED) as feed:
-        play = await start(WORKFLOW, specs={5: BROKEN}, price_feed=feed)
-        execution = await play.execute(WORKFLOW, b"ETH/USD")
+        play = await start(WORKFLOW, specs={5: BROKEN}, price_feed=feed, block_s=3_600)
+        # Blocks are mined by hand, since the broken operator would sign nothing once a phase is over.
+        starting = asyncio.create_task(play.execute(WORKFLOW, b"ETH/USD"))
+        while not (await asyncio.wait([starting], timeout=0.1))[0]:
+            if await waiting_transactions(play):
+                await play.network.anvil.mine()
+        execution = starting.result()
+
+        async def is_decided_without_the_broken_operator(index: int) -> bool:
+            is_named = (await play.reasons(execution, index)).get("operator-5") == "outvoted"
+            is_over = (await play.phase(execution, index)).status is PhaseStatus.COMPLETED
+            if is_named and not is_over and await waiting_transactions(play):
+                await play.network.anvil.mine()
+            return is_named and is_over
+
+        for index in (0, 1):
+            await play.until(f"phase {index}", partial(is_decided_without_the_broken_operator, index))
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
 
         agreed = int.from_bytes((await play.phase(execution, 0)).result, "big", signed=True)
@@ -26,13 +47,8 @@ async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(star
         assert (
             await play.phase(execution, 1)
         ).result == f"ETH/USD={agreed // 100}.{agreed % 100:02d}".encode()
-
-        async def named() -> bool:
-            reasons = await play.reasons(execution, 1)
-            return reasons.get("operator-5") == "outvoted"
-
-        await play.until("the broken operator to be named", named)
-        assert (await play.reasons(execution, 0)).get("operator-5") == "outvoted"
+        for index in (0, 1):
+            assert (await play.reasons(execution, index)).get("operator-5") == "outvoted"
 
 
 async def test_a_phase_completes_while_a_minority_is_missing(start: Start, workflows: Path) -> None:

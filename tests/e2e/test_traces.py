@@ -7,6 +7,7 @@ import pytest
 from local_network_driver import Start
 from trace_collector import Told, collecting
 
+from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.workflow.execution import ExecutionStatus
 
 pytestmark = pytest.mark.slow
@@ -19,10 +20,19 @@ async def test_one_trace_leads_from_the_contract_s_event_through_every_operator_
     start: Start, workflows: Path
 ) -> None:
     async with collecting() as collector:
-        spec = f"{workflows / 'single.py'}:single"
+        spec = f"{workflows / 'unanimous.py'}:unanimous"
         play = await start(spec, aggregators=2, collector=collector.url)
         execution = await play.execute(spec, b"quiet")
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
+
+        async def has_heard_everybody() -> bool:
+            reports = await asyncio.to_thread(fetch_phase_reports, play.config, execution)
+            answers = [
+                one["signed"] or one["reason"] == "late" for report in reports for one in report["operators"]
+            ]
+            return sum(map(bool, answers)) == len(AGGREGATORS) * len(OPERATORS)
+
+        await play.until("both aggregators to hear every operator", has_heard_everybody)
         # Nodes that stop tell at once what they have not told yet.
         nodes = (*play.network.agents, *play.network.aggregators)
         await asyncio.gather(*(node.process.stop() for node in nodes))

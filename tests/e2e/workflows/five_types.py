@@ -1,6 +1,8 @@
 """A phase of each type, in three operator sets that overlap, and plain tasks beside them."""
 
+import asyncio
 import os
+from pathlib import Path
 
 from hourglass import Context, TaskContext, Workflow, price_above, stake_weighted_median
 
@@ -36,7 +38,10 @@ async def summary(ctx: Context) -> str:
 
 @five.immediate(after=[act, summary], operator_set=1, threshold=TWO_THIRDS, timeout=60)
 async def announce(ctx: Context) -> str:
-    """Both together; a broken operator says something else."""
+    """Both together; a broken operator says something else. Each operator answers when its gate is open."""
+    gate = os.environ.get("GATE")
+    while gate and not await asyncio.to_thread(Path(gate).exists):
+        await asyncio.sleep(0.05)
     return f"{ctx.result(act)} after {ctx.result(summary)}{os.environ.get('BROKEN', '')}"
 
 
