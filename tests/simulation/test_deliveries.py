@@ -7,6 +7,7 @@ import pytest
 from hourglass import Context, Workflow, delivered
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
+from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
@@ -74,3 +75,22 @@ async def test_a_test_cannot_play_a_contract_that_gets_nothing_or_one_that_has_t
         with pytest.raises(ValueError, match=complaint):
             async with memory_network(ORACLE, consumers=consumers):
                 pass
+
+
+def test_a_phase_that_waits_for_a_delivery_goes_on_before_its_next_poll() -> None:
+    """The condition is polled every 12 s, and the delivery succeeds halfway between two polls."""
+    accepted_at: list[float] = []
+
+    async def scenario() -> float:
+        clock = asyncio.get_running_loop().time
+
+        def feed(_: DeliveredResult) -> None:
+            if clock() < 5:
+                raise ValueError("the market is closed")
+            accepted_at.append(clock())
+
+        async with memory_network(ORACLE, [1], consumers={FEED: feed}) as network:
+            assert await network.result(await network.execute(b"seven"), validate)
+            return clock() - accepted_at[-1]
+
+    assert run_simulated(scenario, seed=0) < 2
