@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any, Protocol
 
-from network_driver import NetworkDriver
+from network_driver import PATIENCE_S, NetworkDriver
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -15,6 +15,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.deployment import OperatorSetRef
 from hourglass.testing.local_network import LocalNetwork
 from hourglass.testing.node_processes import NodeProcess
+from hourglass.workflow.identifiers import Address
 from messages.subjects import RESPONSES
 from messages.types import Attestation
 from messages.wire import decode
@@ -48,6 +49,12 @@ class Witness:
                 assert isinstance(message, Attestation)
                 self.attestations.append(message)
                 await delivery.ack()
+
+    async def until_heard(self, *operators: Address) -> None:
+        """Wait for an attestation of each operator. The witness may hear it later than the aggregators."""
+        async with asyncio.timeout(PATIENCE_S):
+            while not {one.operator for one in self.attestations} >= set(operators):
+                await asyncio.sleep(0.05)
 
     def slots_signed_twice(self) -> list[Attestation]:
         """Attestations of an operator that has signed another result in the same slot, or another signature."""

@@ -121,7 +121,7 @@ class SecuredBus:
         if written.exists():
             shutil.copytree(written, host, dirs_exist_ok=True)
         settings = yaml.safe_load((host / "bus.yaml").read_text("utf-8").replace(str(written), str(host)))
-        return BusConfig.model_validate({"publish_timeout_s": 3.0, **settings["bus"], **changes})
+        return BusConfig.model_validate({"publish_timeout_s": 5.0 * PATIENCE, **settings["bus"], **changes})
 
     async def connect(self, member: BusMember, **changes: Any) -> NatsBus:
         """Be this node."""

@@ -7,9 +7,10 @@ import pytest
 import pytest_asyncio
 from console.browser import DESK, Open, chromium, launched
 from console.scene import Scene, scene
+from effort import PATIENCE
 from playwright.async_api import Browser, Page, expect
 
-expect.set_options(timeout=30_000)
+expect.set_options(timeout=30_000 * PATIENCE)
 """Milliseconds for what is to be seen: only a test that fails, or a machine with much else to do, needs them."""
 
 

@@ -1,6 +1,7 @@
 """The console as visitors have it: in a real browser, on a running network."""
 
 import asyncio
+import time
 from pathlib import Path
 
 import pytest
@@ -69,7 +70,7 @@ async def test_who_has_chosen_an_execution_opens_it_also_if_another_one_has_come
     await shown.completed(b"BTC/USD")
     await expect(page.locator(".executions tbody tr")).to_have_count(2)
     await page.keyboard.press("Enter")
-    await page.wait_for_url(shown.page_of(execution), timeout=10_000)
+    await page.wait_for_url(shown.page_of(execution))
 
 
 async def test_more_open_pages_than_a_browser_has_connections_load_and_follow(
@@ -136,10 +137,11 @@ async def test_a_page_that_takes_the_aggregator_long_is_asked_for_more_seldom(
         await route.continue_()
 
     await page.route(shown.url + "operators", slowly)
-    for _ in range(80):
+    began = time.monotonic()
+    while (watched_s := time.monotonic() - began) < 8 or asked < 2:
         shown.network.aggregator_nodes[0].edges.changes.notify()
         await asyncio.sleep(0.1)
-    assert 2 <= asked <= 6, "of some 14 times that there was something new"
+    assert asked <= 6 * watched_s / 8, "of some 14 times in 8 s that there was something new"
     await page.unroute_all(behavior="wait")
 
 

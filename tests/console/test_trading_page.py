@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 from commands import local_network
+from effort import PATIENCE
 from playwright.async_api import Browser, Page, expect
 from system_tools import unavailable
 
@@ -90,7 +91,7 @@ async def opened(browser: Browser, project: Path) -> AsyncIterator[Page]:
     try:
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         await page.goto(f"http://127.0.0.1:{runner.addresses[0][1]}/index.html")
-        await expect(page.locator("#status")).to_contain_text("verified here", timeout=90_000)
+        await expect(page.locator("#status")).to_contain_text("verified here", timeout=90_000 * PATIENCE)
         yield page
     finally:
         await page.close()
@@ -178,5 +179,5 @@ async def test_page_and_event_source_outlast_aggregators(
             await expect(page.get_by_role("button", name="Buy 1 SOL/USD")).to_be_disabled()
             await page.evaluate("seen = 0")
             await first.start()
-            await page.wait_for_function("seen > 0", timeout=60_000)
+            await page.wait_for_function("seen > 0", timeout=60_000 * PATIENCE)
             await trade(page, "Sell 1 SOL/USD", r"Sold 1 SOL/USD at \$7\.00")

@@ -89,7 +89,7 @@ def served(tmp_path: Path) -> Iterator[tuple[int, subprocess.Popen[str]]]:
 def ask(port: int, path: str, request: bytes) -> bytes:
     with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
         call: Any = channel.unary_unary(path)
-        answer: bytes = call(request, timeout=10, wait_for_ready=True)
+        answer: bytes = call(request, timeout=PATIENCE_S, wait_for_ready=True)
         return answer
 
 

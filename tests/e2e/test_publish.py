@@ -218,10 +218,16 @@ async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a
         assert waiting.returncode == 4, waiting.stderr
         assert re.search(r"On chain \d+: announce\(ticker, \d+\) of 0x", waiting.stderr)
         assert await author.play.chain.latest_workflow(author.play.admin.address, "ticker") is None
-        shown = " ".join((await author.run("release", "status")).stdout.split())
-        assert "not registered ✗ 50 % of operator set 1 is ready (66.67 % needed)" in shown
-        assert "reviewer: waits for its review delay until" in shown
-        assert "other: does not accept this creator's releases" in shown
+
+        async def has_every_operator_decided() -> bool:
+            shown = " ".join((await author.run("release", "status")).stdout.split())
+            return (
+                "not registered ✗ 50 % of operator set 1 is ready (66.67 % needed)" in shown
+                and "reviewer: waits for its review delay until" in shown
+                and "other: does not accept this creator's releases" in shown
+            )
+
+        await author.play.until("each operator's state in `release status`", has_every_operator_decided)
         assert not (await author.ask("release", "publish", "--no-wait"))["registered"]
 
         await author.play.network.anvil.increase_time(300)

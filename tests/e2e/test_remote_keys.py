@@ -83,7 +83,7 @@ async def test_keys_stay_with_their_signers_and_what_a_signer_says_falsely_goes_
             # Without this operator there is no quorum.
             first = await play.execute(spec, b"carry on")
             assert await play.until_ended(first) is ExecutionStatus.COMPLETED
-            assert str(agent.account.address) in {str(one.operator) for one in seen.attestations}
+            await seen.until_heard(agent.account.address)
 
             keeper.answer = lambda _: cerberus_server.response(b"\x01" * 64)
             second = await play.execute(spec, b"carry on")

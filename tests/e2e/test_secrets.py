@@ -19,6 +19,7 @@ from served_signer import move_keys_out
 from hourglass.bls.signatures import default_backend
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import read_keystore
+from hourglass.monitoring.probe import check_node
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
 
@@ -111,7 +112,10 @@ def guard(process: NodeProcess, rpc_url: str, bus_port: int) -> None:
     settings_of(
         process,
         chain={"rpc_url": f"{rpc_url}/v2/{API_KEY}", "rpc_headers": {"file": str(headers)}},
-        bus={"url": f"nats://operator:{BUS_PASSWORD}@127.0.0.1:{bus_port}", "connect_timeout_s": 1},
+        bus={
+            "url": f"nats://operator:{BUS_PASSWORD}@127.0.0.1:{bus_port}",
+            "connect_timeout_s": 1 if bus_port == NOBODY_LISTENS else 60,
+        },
     )
 
 
@@ -192,6 +196,11 @@ async def work(cast: Cast, spec: str) -> dict[str, bytes]:
     await cast.aggregator.start()
     execution = await cast.play.execute(spec, b"x")
     assert await cast.play.until_ended(execution) is ExecutionStatus.COMPLETED
+
+    async def is_ready() -> bool:
+        return await asyncio.to_thread(check_node, cast.play.network.api_url) is None
+
+    await cast.play.until("the aggregator to be ready", is_ready)
     shown = await asyncio.to_thread(said_by, cast.play)
     agents = [node.process for node in cast.play.network.agents]
     for process in (cast.signer, cast.aggregator, *agents):

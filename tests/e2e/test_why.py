@@ -29,7 +29,9 @@ async def test_an_operator_that_the_bus_shut_out_and_an_aggregator_without_money
     play = await start(f"{workflows / 'single.py'}:single", environments=[{"GATE": ""}] * 5, secured=True)
     await shut_out(play, 5)
     await set_balance(play, 0)
-    execution = "0x" + (await play.execute(f"{workflows / 'single.py'}:single", b"x")).hex()
+    started = await play.execute(f"{workflows / 'single.py'}:single", b"x")
+    execution = "0x" + started.hex()
+    await play.until_signed(started, 0, 4)
 
     async def named() -> bool:
         why = await ask(play, "why", execution)

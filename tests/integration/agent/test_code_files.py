@@ -17,7 +17,7 @@ from hourglass.workflow.identifiers import Attempt, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 
 SOURCE = """
-import asyncio
+import asyncio, os
 from hourglass import Context, Workflow
 from helper import ANSWER
 
@@ -25,7 +25,8 @@ wf = Workflow("edited")
 
 @wf.immediate(operator_set=1, threshold="66.67%", timeout=60)
 async def answer(ctx: Context) -> bytes:
-    await asyncio.sleep(float(ctx.payload))
+    while ctx.payload and not os.path.exists(ctx.payload):
+        await asyncio.sleep(0.05)
     return ANSWER
 """
 
@@ -45,11 +46,11 @@ class Author:
         (self.folder / "helper.py").write_text(f"ANSWER = {what}", "utf-8")
 
 
-async def answer_of(performer: PythonPerformer, takes_s: float = 0.0) -> bytes:
+async def answer_of(performer: PythonPerformer, waits_for: Path | str = "") -> bytes:
     (definition,) = performer.definitions.values()
     slot = (samples.EXECUTION, PhaseIndex(0), "answer", PhaseType.IMMEDIATE, b"", Attempt(1), Tick(0))
     asked = PerformerCall(
-        definition, *slot, str(takes_s).encode(), (), None, samples.OPERATORS[0], ChainTime(0)
+        definition, *slot, str(waits_for).encode(), (), None, samples.OPERATORS[0], ChainTime(0)
     )
     return await performer.perform(asked, 30 * PATIENCE)
 
@@ -76,12 +77,13 @@ async def test_an_edited_module_is_at_work_at_once_and_what_had_begun_ends_with_
     async with PythonPerformer.start((f"{author.folder}/edited.py",), {}) as performer:
         with capture_logs() as logged:
             async with CodeFiles(reload=True).watch_source_files([performer]), asyncio.TaskGroup() as group:
-                begun = group.create_task(answer_of(performer, takes_s=3 * PATIENCE))
+                begun = group.create_task(answer_of(performer, gate := author.folder / "gate"))
                 await asyncio.sleep(0.1)
                 author.answers(b"new")
                 await until(lambda: [one for one in logged if one["event"] == RELOADED])
                 assert await answer_of(performer) == b"new"
                 assert not begun.done()
+                gate.touch()
         assert begun.result() == b"old"
         (said,) = (one for one in logged if one["event"] == RELOADED)
         assert (said["files"], said["redefined"]) == ((f"{author.folder}/helper.py",), [])

@@ -197,6 +197,7 @@ async def test_a_status_is_told_apart_and_nothing_is_asked_twice(
 
 async def test_the_deadline_is_the_work_s_own(address: str, connect: Open) -> None:
     performer = await connect(address)
+    await performer.perform(task(b"x"), TIMEOUT_S)  # connects
     error = await refused(performer, task(b"sleep 3"), timeout_s=0.5)
     assert error.reason is Reason.HANDLER_TIMED_OUT
 
@@ -238,7 +239,10 @@ async def test_whoever_asked_is_told_long_before_the_time_is_over(connect: Open)
 async def test_a_performer_that_does_not_serve_is_not_asked(connect: Open) -> None:
     with foreign_performer(HEALTH="2") as (where, _):
         performer = await connect(where)
-        error = await refused(performer, task(b"x"), timeout_s=0.7)
+        async with asyncio.timeout(TIMEOUT_S):
+            while "NOT_SERVING" not in (await performer.probe() or ""):
+                await asyncio.sleep(0.05)
+        error = await refused(performer, task(b"x"), timeout_s=0.7 * PATIENCE)
     assert error.reason is Reason.PERFORMER_UNREACHABLE
     assert "NOT_SERVING" in error.detail
 

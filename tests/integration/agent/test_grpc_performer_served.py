@@ -42,6 +42,7 @@ async def answer(task) -> bytes:
             return bytes(1_600_000)
         case b"sleep":
             try:
+                open(task.payload.partition(b" ")[2] + b".begun", "w").close()
                 await asyncio.sleep(60)
             except asyncio.CancelledError:
                 open(task.payload.partition(b" ")[2], "w").close()
@@ -149,17 +150,16 @@ async def test_a_phase_of_another_workflow_is_unknown(performer: GrpcPerformer) 
 
 
 async def test_a_caller_that_gives_up_ends_the_handler(performer: GrpcPerformer, tmp_path: Path) -> None:
-    for name in ("deadline", "cancelled"):
+    await performer.perform(task(b"x"), 10 * PATIENCE)  # connects
+    for name, timeout_s in (("deadline", 1.5 * PATIENCE), ("cancelled", 30 * PATIENCE)):
         mark = tmp_path / name
-        asked = asyncio.create_task(
-            performer.perform(task(b"sleep " + str(mark).encode()), 0.5 if name == "deadline" else 30)
-        )
+        asked = asyncio.create_task(performer.perform(task(b"sleep " + str(mark).encode()), timeout_s))
         if name == "deadline":
             with pytest.raises(HandlerError) as caught:
                 await asked
             assert caught.value.reason is Reason.HANDLER_TIMED_OUT
         else:
-            await asyncio.sleep(0.3)
+            await until_there(mark.with_suffix(".begun"))
             asked.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await asked

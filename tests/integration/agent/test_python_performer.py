@@ -551,15 +551,14 @@ async def test_a_process_that_is_busy_is_not_taken_for_one_that_hangs(start: Sta
 
 
 async def test_fifty_calls_that_block_do_not_hold_up_another_handler_s(start: Start) -> None:
-    slow = handler("observe", "return await asyncio.to_thread(time.sleep, 5) or 'well'")
-    performer = await start(
-        HEADER + "import time\n" + slow + handler("twice", "return await asyncio.to_thread(str, 7)")
-    )
+    blocks = handler("observe", "await asyncio.to_thread(RELEASED.wait)", "return 'well'")
+    releases = handler("twice", "return await asyncio.to_thread(lambda: RELEASED.set() or '7')")
+    performer = await start(HEADER + "import threading\nRELEASED = threading.Event()\n" + blocks + releases)
     async with asyncio.TaskGroup() as group:
         for _ in range(50):
-            group.create_task(performer.perform(work(performer, "observe"), 30))
+            group.create_task(performer.perform(work(performer, "observe"), 3 * TIMEOUT_S))
         await asyncio.sleep(0.5)
-        assert await performer.perform(work(performer, "twice"), 3) == b"7"
+        assert await performer.perform(work(performer, "twice"), TIMEOUT_S) == b"7"
 
 
 async def test_threads_that_never_come_back_do_not_keep_later_handlers_from_theirs(start: Start) -> None:

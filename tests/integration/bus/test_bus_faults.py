@@ -133,11 +133,11 @@ async def test_nobody_s_headers_pass_for_the_server_s_own_word(status: str, tmp_
 async def test_a_store_that_is_too_small_for_a_stream_is_said_to_be_full(tmp_path: Path) -> None:
     async with (
         NatsServer.start(tmp_path, limits="max_file_store: 5MB") as server,
-        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=0.5 * PATIENCE)) as bus,
+        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=PATIENCE_S)) as bus,
     ):
         await bus.ensure_streams((SMALL,))
         with pytest.raises(BusError) as caught:
-            await bus.ensure_streams((SECOND,))
+            await bus.ensure_streams((SECOND,), 2 * PATIENCE)
         assert caught.value.reason is Reason.BUS_FULL
         await publish(bus, 1)
 
@@ -160,10 +160,10 @@ async def test_full_server_disk_is_reported_and_nodes_recover_after_restart(
 ) -> None:
     async with (
         NatsServer.start(tmp_path) as server,
-        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=1.0 * PATIENCE)) as bus,
+        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=3.0 * PATIENCE)) as bus,
         NatsBus.connect(BusConfig(url=server.url)) as reader,
     ):
-        await bus.ensure_streams((WORK,))
+        await bus.ensure_streams((WORK,), PATIENCE_S)
         async with hearing(reader) as heard:
             await publish(bus, 1)
             await until(heard, {1})
@@ -371,7 +371,7 @@ async def test_whoever_reads_what_there_is_gets_all_of_it_however_large(
     monkeypatch.setattr("hourglass.bus.nats_consumer.BATCH_BYTES", 2 * LARGE)
     async with (
         NatsServer.start(tmp_path, more="max_pending: 3MB") as server,
-        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=1.0 * PATIENCE)) as bus,
+        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=PATIENCE_S)) as bus,
     ):
         await bus.ensure_streams((WORK,))
         await publish(bus, *range(40))

@@ -170,7 +170,7 @@ async def test_an_operator_touches_no_stream_and_no_consumer_but_its_own(
 
 
 async def test_an_operator_says_nothing_longer_than_an_answer(bus: SecuredBus) -> None:
-    asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE), publish_timeout_s=1.0)
+    asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE))
     await asking.ensure_streams(STREAMS)
     await alice.publish(answer(ALICE), bytes(MAX_RESPONSE_BYTES))
     with pytest.raises(BusError):

@@ -56,8 +56,7 @@ async def _several(
             fallback_rpc_urls=tuple(urls[1:]),
             chain_id=world.chain.chain_id,
             state_machine=str(world.chain.state_machine),
-            request_timeout_s=0.5 * PATIENCE,
-            **settings,
+            **{"request_timeout_s": TIMEOUT_S, **settings},
         )
         async with EvmChain.connect(config) as chain:
             yield Several(world, tuple(found), chain)
@@ -70,7 +69,7 @@ def several(shared_chain: SharedChain) -> Callable[..., AbstractAsyncContextMana
 
 @pytest.mark.parametrize("fault", [{"errs": True}, {"stalls": True}, {"refuses": "over the limit"}], ids=str)
 async def test_failed_endpoint_fails_over_to_the_next(fault: dict[str, Any], several) -> None:
-    async with several(2) as net:
+    async with several(2, request_timeout_s=2 * PATIENCE) as net:
         head = await net.chain.head()
         for name, value in fault.items():
             setattr(net.endpoints[0], name, value)

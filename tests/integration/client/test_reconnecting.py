@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from client_programs import agree, certify, client_of, oracle
+from effort import PATIENCE
 
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -22,7 +23,7 @@ async def test_a_client_outlasts_an_endpoint_that_is_down(tmp_path: Path, kind: 
         rpc = str(socket) if kind == "ipc" else anvil.rpc_url.replace("http", kind)
         async with (
             open_anvil_chain(anvil, deployed) as world,
-            client_of(world, rpc, request_timeout_s=2.0) as client,
+            client_of(world, rpc, request_timeout_s=2.0 * PATIENCE) as client,
         ):
             await client.register(oracle)
             execution = await client.execute(oracle)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from client_programs import agree, certify, client_of, oracle, update
+from effort import PATIENCE
 
 from hourglass import Workflow, median
 from hourglass.client import Client, Execution, Result
@@ -20,7 +21,7 @@ async def runs(client: Client, count: int) -> list[Execution]:
 
 
 async def take(results: AsyncGenerator[Result[int], None], count: int) -> list[Result[int]]:
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(20 * PATIENCE):
         return [await anext(results) for _ in range(count)]
 
 
@@ -91,13 +92,23 @@ async def test_a_cursor_of_another_chain_is_refused(
             await anext(client.results(oracle, agree, after="1:1000000:"))
 
 
-async def test_without_a_cursor_only_new_results_are_told(world: ChainUnderTest) -> None:
+async def test_without_a_cursor_only_new_results_are_told(
+    world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    has_begun, cursor = asyncio.Event(), Client.cursor
+
+    async def noted_cursor(*arguments: Any) -> str:
+        found = await cursor(*arguments)
+        has_begun.set()
+        return found
+
+    monkeypatch.setattr(Client, "cursor", noted_cursor)
     async with client_of(world) as client:
         old, new = await runs(client, 2)
         await certify(world, old, 1)
         async with aclosing(client.results(oracle, agree)) as results:
             waiting = asyncio.create_task(take(results, 1))
-            await asyncio.sleep(0.3)
+            await has_begun.wait()
             await certify(world, new, 2)
             assert [result.value for result in await waiting] == [2]
 

@@ -67,7 +67,8 @@ async def test_a_chain_that_a_test_has_stopped_stays_stopped(anvil: Anvil) -> No
 
 async def test_with_a_block_time_transactions_wait_for_the_next_block() -> None:
     async with Anvil.start() as anvil:
-        await anvil.set_interval_mining(1)
+        await anvil.set_interval_mining(3_600)
         paid = [await pay(anvil) for _ in range(2)]
         assert await anvil.request("eth_getTransactionReceipt", paid[0]) is None
+        await anvil.set_interval_mining(1)
         assert len({await block_of(anvil, one) for one in paid}) == 1

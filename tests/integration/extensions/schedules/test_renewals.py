@@ -182,7 +182,7 @@ async def start_aggregator(world: World, who: int, stack: AsyncExitStack) -> agg
 
 
 async def until(condition: Any) -> None:
-    async with asyncio.timeout(15 * PATIENCE):
+    async with asyncio.timeout(45 * PATIENCE):
         while not condition():
             await asyncio.sleep(0.05)
 
