@@ -1,10 +1,11 @@
-"""`hourglass bus init` keeps an operator that has left for as long as a running execution counts its stake."""
+"""An operator that has left while streams count its stake: `bus init` keeps it, and `why` explains its absence."""
 
 import asyncio
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
@@ -17,6 +18,9 @@ from hourglass.cli.app import app
 from hourglass.cli.bus import operators
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
+from hourglass.records.departures import REPLACE_ADVICE
+from hourglass.records.sources import Sources
+from hourglass.records.verdict import Verdict, add_stream_health
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
@@ -49,12 +53,16 @@ class Avs:
         )
         await self.tables.transport()
 
-    async def init(self, *options: str) -> dict[int, str]:
-        """Return the change to each operator's access."""
-        words = "bus", "init", str(self.folder / "bus"), "--operator-set", "1", *options
+    async def run(self, *words: str) -> Any:
         arguments = *words, "--network", str(self.folder / "network.yaml"), "-o", "json"
         ran = await asyncio.to_thread(CliRunner().invoke, app, arguments, catch_exceptions=False)
-        self.notes, changes = ran.stderr, {row["node"]: row["change"] for row in json.loads(ran.stdout)}
+        self.notes = ran.stderr
+        return json.loads(ran.stdout)
+
+    async def init(self, *options: str) -> dict[int, str]:
+        """Return the change to each operator's access."""
+        rows = await self.run("bus", "init", str(self.folder / "bus"), "--operator-set", "1", *options)
+        changes = {row["node"]: row["change"] for row in rows}
         names = {number: agent_consumer_name(operator(number)) for number in range(4)}
         return {number: changes[name] for number, name in names.items() if name in changes}
 
@@ -130,3 +138,25 @@ async def test_nobody_is_removed_if_the_running_executions_cannot_be_read(
     with pytest.raises(ChainError, match="--operator"):
         await avs.init()
     assert avs.bus_keys() == before
+
+
+async def test_why_advises_a_new_execution_only_if_the_missing_operator_has_left(
+    avs: Avs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    build_verdict = Sources.build_verdict
+
+    async def explain_stall(missing: int) -> Any:
+        absent = {"operator": str(operator(missing)), "missing": "observations", "reason": "no_answer"}
+        health: Any = {"state": "stalled", "silent_s": 60, "tick": 5, "signers": [], "absent": [absent]}
+        health |= {"threshold_bps": 6_667, "observing_bps": 6_666, "stale_key_count": 0, "stale_keys": []}
+
+        async def with_health(*arguments: Any, **options: Any) -> Verdict:
+            return add_stream_health(await build_verdict(*arguments, **options), health)
+
+        monkeypatch.setattr(Sources, "build_verdict", with_health)
+        return await avs.run("why", "0x" + avs.streams[0].hex())
+
+    left, member = await explain_stall(OLD), await explain_stall(0)
+    assert left["cause"] == member["cause"] == Reason.STREAM_STALLED.code
+    assert (left["departed"], left["advice"]) == ([str(operator(OLD))], REPLACE_ADVICE)
+    assert (member.get("departed"), member["advice"]) == (None, Reason.STREAM_STALLED.advice)
