@@ -111,6 +111,7 @@ nav:
           - operators/releases.md
           - operators/release-policy.md
           - operators/sandbox.md
+          - operators/local-workflow-files.md
           - operators/secrets-and-egress.md
           - operators/run-an-aggregator.md
           - operators/configure-a-node.md
@@ -120,6 +121,7 @@ nav:
           - operators/rpc-endpoints.md
           - operators/rpc-requests.md
           - operators/systemd.md
+          - operators/docker.md
           - operators/kubernetes.md
           - operators/watch-a-node.md
           - operators/console.md
@@ -154,6 +156,7 @@ nav:
           - reference/metrics.md
           - reference/participation.md
           - reference/bounds.md
+          - reference/secret-protection.md
           - reference/stream-readers.md
           - reference/untrusted-files.md
       - Contracts:

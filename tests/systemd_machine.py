@@ -16,7 +16,8 @@ from system_tools import NSPAWN, require, require_root, unavailable
 
 ROOT = Path(__file__).parents[1]
 UNITS = ROOT / "deploy" / "systemd"
-MANUAL = ROOT / "docs" / "operators" / "systemd.md"
+QUICKSTART = ROOT / "docs" / "operators.md"
+MANUAL = (QUICKSTART, ROOT / "docs" / "operators" / "systemd.md")
 BOOT_S = 60.0 * PATIENCE
 POLL_S = 0.1
 COMMAND = """\
@@ -52,7 +53,8 @@ rm -rf "/run/systemd/nspawn/propagate/$1"
 
 def manual_commands(*starts: str) -> str:
     """Return the manual's lines that start with these words."""
-    return "\n".join(line for line in MANUAL.read_text("utf-8").splitlines() if line.startswith(starts))
+    lines = (line for page in MANUAL for line in page.read_text("utf-8").splitlines())
+    return "\n".join(line for line in lines if line.startswith(starts))
 
 
 def as_root(*command: str, given: bytes = b"") -> subprocess.CompletedProcess[bytes]:

@@ -91,7 +91,7 @@ async def instance_on(machine: Machine, name: str) -> AsyncIterator[LocalNetwork
     """Start another network, and replace its agent with instances of the agent's and the signer's templates."""
     async with start_local(PLAN) as network:
         await network.agents[0].process.stop()
-        script = manual_commands("useradd", "install -d").replace("oracle", name)
+        script = manual_commands("useradd", "install -d -m 750").replace("oracle", name)
         machine.run("sh", "-ec", f"{script}\n{script.replace(AGENT, SIGNER)}")
         _install_operator(machine, network, 0, name)
         units, config = (f"{SIGNER}@{name}", f"{AGENT}@{name}"), load_network(network.network_file)

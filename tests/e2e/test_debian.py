@@ -1,14 +1,14 @@
-"""An operator's services on a new Debian 12 and 13, installed with the commands in docs/operators/systemd.md."""
+"""An operator's services on a new Debian 12 and 13, installed with the commands in docs/operators.md."""
 
 import os
-import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from guides import blocks
 from system_tools import MMDEBSTRAP, require
-from systemd_machine import MANUAL, Machine, as_root, booted
+from systemd_machine import QUICKSTART, Machine, as_root, booted
 from systemd_operator import SPEC, operator_on
 
 from hourglass.workflow.execution import ExecutionStatus
@@ -37,9 +37,8 @@ def debian(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Machine]:
 def install_as_documented(debian: Machine) -> None:
     archive = ("git", "archive", "--prefix=clone/", "HEAD")
     debian.run("tar", "-x", "-C", "/root", given=subprocess.check_output(archive, cwd=ROOT))
-    found = re.search(r"## Install\n.*?```sh\n(.*?)```", MANUAL.read_text("utf-8"), re.DOTALL)
-    assert found is not None
-    debian.run("env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "sh", "-ec", f"cd /root/clone\n{found[1]}")
+    install = blocks(QUICKSTART, "sh")[0]
+    debian.run("env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "sh", "-ec", f"cd /root/clone\n{install}")
 
 
 async def test_a_node_set_up_by_the_manual_signs(debian: Machine) -> None:
