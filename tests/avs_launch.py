@@ -4,7 +4,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +23,7 @@ from hourglass.cli.avs.files import load_avs
 from hourglass.cli.avs.rehearse import ACCOUNTS, write_rehearsal_files
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
-from hourglass.testing.rehearsal import ARBITER, STRATEGY, Rehearsal, start_rehearsal
+from hourglass.testing.rehearsal import MORE_ACCOUNTS, STRATEGY, Rehearsal, start_rehearsal
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 
 
@@ -37,7 +37,7 @@ class Launch:
         return self.rehearsal.chains[0]
 
     def account(self, name: str) -> Account:
-        return ARBITER if name == "arbiter" else self.source.accounts[1 + ACCOUNTS.index(name)]
+        return MORE_ACCOUNTS.get(name) or self.source.accounts[1 + ACCOUNTS.index(name)]
 
     def address(self, name: str) -> str:
         return str(self.account(name).address)
@@ -100,9 +100,16 @@ class Launch:
 
 
 @asynccontextmanager
-async def start_launch(folder: Path) -> AsyncIterator[Launch]:
+async def start_launch(folder: Path, has_all_parties: bool = False) -> AsyncIterator[Launch]:
+    """By default, the AVS has one aggregator, its owner is its only creator, and somebody else runs its bus."""
     async with start_rehearsal() as rehearsal:
-        yield Launch(rehearsal, write_rehearsal_files(folder, rehearsal))
+        draft, file = await write_rehearsal_files(folder, rehearsal), folder / "avs.yaml"
+        if not has_all_parties:
+            first = draft.aggregators[:1]
+            file.write_text(
+                replace(draft, aggregators=first, aggregator_urls={}, creators=(), bus_folder=None).text()
+            )
+        yield Launch(rehearsal, file)
 
 
 def changes(plan: Any) -> list[str]:

@@ -1,11 +1,14 @@
 """The model of the AVS file, `avs.yaml`."""
 
+from pathlib import Path
 from typing import Self
+from urllib.parse import urlsplit
 
 from pydantic import Field, model_validator
 
 from hourglass.avs.networks import STAKE_CHAIN_OF, EigenLayerAddresses, with_built_in_addresses
-from hourglass.avs.values import AddressList, Amount, BusUrl, Curve, Name, NonZeroAddress, Threshold
+from hourglass.avs.values import AddressList, Amount, ApiUrl, BusUrl, Curve, Name, NonZeroAddress, Threshold
+from hourglass.bus.server_settings import AUTHORITY
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
 from hourglass.chain.fees.streams import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
@@ -204,6 +207,24 @@ class AvsBusConfig(StrictModel):
     """The NATS server URL, or several URLs separated by commas."""
     ca_file: FilePath | None = None
     """PEM file of the certificate authority that signed the server's certificate. The invitation includes it."""
+    folder: FilePath | None = None
+    """The folder of a bus that you run, in place of `ca_file`. The first `apply` creates the certificate authority
+    there. The first `hourglass bus init` takes the hosts, the operator sets and the authors from this file.
+    """
+
+    @property
+    def authority_file(self) -> Path | None:
+        """The CA certificate that the invitation includes."""
+        return self.ca_file or (self.folder and self.folder / AUTHORITY)
+
+    @model_validator(mode="after")
+    def _check_folder(self) -> Self:
+        servers = [urlsplit(url.strip()) for url in self.url.split(",")]
+        if self.folder and self.ca_file:
+            raise ValueError("set either `folder` or `ca_file`, not both")
+        if self.folder and {(url.scheme, url.port) for url in servers} != {("tls", servers[0].port)}:
+            raise ValueError("with `folder`, every URL starts with tls:// and has the same port")
+        return self
 
 
 class AvsConfig(StrictModel):
@@ -239,6 +260,8 @@ class AvsConfig(StrictModel):
     """Let any operator register. Many operators with little stake can then halt a BN254 operator set."""
     aggregators: AddressList = Field(min_length=1, max_length=MAX_AGGREGATORS)
     """The aggregators' accounts."""
+    aggregator_urls: dict[NonZeroAddress, ApiUrl] = Field(default={})
+    """The URLs of the aggregators' status APIs, by account. The network file and the invitation include them."""
     creators: AddressList = Field(default=(), max_length=32)
     """The accounts that may register workflows."""
     trigger_sources: AddressList = Field(default=(), max_length=32)
@@ -283,6 +306,8 @@ class AvsConfig(StrictModel):
         ):
             if repeated := [number for number in ids if ids.count(number) > 1]:
                 raise ValueError(f"{what} {repeated[0]} is listed twice")
+        if unlisted := sorted(self.aggregator_urls.keys() - set(self.aggregators)):
+            raise ValueError(f"`aggregator_urls` has {unlisted[0]}, which `aggregators` lacks")
         for chain in self.chains:
             if chain.operator_set not in numbers:
                 raise ValueError(

@@ -1,4 +1,4 @@
-"""The invitation: the public facts that an operator needs to join an AVS.
+"""The invitation: the public facts from which each party of an AVS derives its own settings.
 
 It has no field for a key or an RPC URL, because RPC URLs often contain API keys.
 """
@@ -7,10 +7,10 @@ from typing import Literal
 
 from pydantic import Field, field_validator
 
-from hourglass.avs.config import Contracts, OperatorSetConfig
+from hourglass.avs.config import MAX_AGGREGATORS, Contracts, OperatorSetConfig
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.networks import EigenLayerAddresses
-from hourglass.avs.values import AddressList, BusUrl, Name, NonZeroAddress
+from hourglass.avs.values import AddressList, ApiUrl, BusUrl, Name, NonZeroAddress
 from hourglass.settings.types import StrictModel
 
 MAX_CA_BYTES = 65_536
@@ -57,11 +57,13 @@ class Invitation(StrictModel):
     operator_sets: tuple[OperatorSetConfig, ...]
     creators: AddressList = ()
     """The accounts that may register workflows and publish releases."""
+    aggregator_urls: dict[NonZeroAddress, ApiUrl] = Field(default={}, max_length=MAX_AGGREGATORS)
+    """The URLs of the aggregators' status APIs, by account."""
     bus: InvitedBus | None = None
 
 
 def build_invitation(deployment: AvsDeployment, ca_certificate: str | None = None) -> Invitation:
-    """Describe a deployment for operators. Raises ValueError if `ca_certificate` holds anything but certificates."""
+    """Describe a deployment for its parties. Raises ValueError if `ca_certificate` holds anything but certificates."""
     config = deployment.config
     return Invitation(
         name=config.name,
@@ -72,6 +74,7 @@ def build_invitation(deployment: AvsDeployment, ca_certificate: str | None = Non
         confirmations=config.chain.confirmations,
         operator_sets=config.operator_sets,
         creators=config.creators,
+        aggregator_urls=config.aggregator_urls,
         bus=InvitedBus(url=config.bus.url, ca_certificate=ca_certificate) if config.bus else None,
     )
 

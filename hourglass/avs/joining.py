@@ -137,7 +137,8 @@ class Core:
         key = self.avs, entry.id
         if not await self.read("isOperatorSet", key):
             raise _refuse(
-                f"EigenLayer has no operator set {entry.id} of {self.avs}: ask the AVS for a new invitation."
+                f"EigenLayer has no operator set {entry.id} of {self.avs}: wait until its owner has signed the launch, "
+                "or ask the AVS for a new invitation."
             )
         if await self.read("getOperatorSetCurveType", key, of="key_registrar") != CURVE_TYPES[entry.curve]:
             raise _refuse(

@@ -65,11 +65,21 @@ def _check_bus_url(value: str) -> str:
     return value
 
 
+def _check_api_url(value: str) -> str:
+    parts = urlsplit(value)
+    if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0:
+        raise ValueError("expected a URL like https://aggregator.example.org")
+    if parts.username or parts.password or parts.query:
+        raise ValueError("the URL must not contain credentials, because the invitation publishes it")
+    return value
+
+
 _NUMBER_OR_TEXT = WithJsonSchema({"type": ["integer", "string"]})
 Amount = Annotated[int, Field(ge=0), BeforeValidator(_parse_amount), _NUMBER_OR_TEXT]
 Threshold = Annotated[int, Field(gt=0, le=10_000), BeforeValidator(_parse_threshold), _NUMBER_OR_TEXT]
 NonZeroAddress = Annotated[ChecksummedAddress, BeforeValidator(_accept_prefix), AfterValidator(_reject_zero)]
 AddressList = Annotated[tuple[NonZeroAddress, ...], AfterValidator(_reject_duplicates)]
+ApiUrl = Annotated[str, AfterValidator(_check_api_url)]
 BusUrl = Annotated[str, AfterValidator(_check_bus_url)]
 Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,62}$")]
 

@@ -21,9 +21,13 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 STRATEGY = Address(keccak(b"hourglass local strategy")[-ADDRESS_BYTES:])
 """A strategy's address. The stand-ins accept any address as a strategy."""
-ARBITER_KEY = bytes(keccak(b"hourglass local arbiter"))
-ARBITER = Account(address_of(ARBITER_KEY), ARBITER_KEY)
-"""One more funded account on the stake chain, because anvil's ten accounts have other roles."""
+_MORE_KEYS = {
+    name: bytes(keccak(f"hourglass local {name}".encode()))
+    for name in ("arbiter", "aggregator-2", "author", "payer")
+}
+MORE_ACCOUNTS = {name: Account(address_of(key), key) for name, key in _MORE_KEYS.items()}
+"""More funded accounts, because anvil's ten accounts have other roles."""
+ARBITER = MORE_ACCOUNTS["arbiter"]
 BN254_TABLES = "TransportedTables"
 IDLE_BLOCK_S = 1.0
 """The time between empty blocks, if transactions are mined at once."""
@@ -174,7 +178,8 @@ async def start_rehearsal(chain_id: int = DEFAULT_CHAIN_ID) -> AsyncIterator[Reh
         keys = scripts[0].deploy(KEYS, manager)
         registry = str(scripts[0].deploy(TABLE_REGISTRY, keys, [stake.chain_id, destination.chain_id]))
         await asyncio.gather(*(script.run() for script in scripts))
-        await stake.fund(ARBITER.address, 10**20)
+        for chain in (stake, destination):
+            await asyncio.gather(*(chain.fund(account.address, 10**20) for account in MORE_ACCOUNTS.values()))
         addresses = EigenLayerAddresses(
             bn254_verifier=str(bn254),
             ecdsa_verifier=str(ecdsa),

@@ -61,11 +61,11 @@ async def apply(
     yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
-    """Make the chains match the AVS file, and write the network file and the operators' invitation.
+    """Make the chains match the AVS file, and write the network file and the invitation for the other parties.
 
     The account deploys the contracts, which belong to a timelock from the start. Calls that only the owner may make are
-    written to a file for the Safe's Transaction Builder. Run the command again after the owner has signed, after the
-    timelock's delay, or after an interruption: it sends only what is missing.
+    written to a file for the Safe's Transaction Builder. A launch needs one run. For a later change, run the command
+    again after the timelock's delay. After an interruption, it sends only what is missing.
 
     Exits with 2 if --key can send nothing because the next transactions need another account's key.
     """
@@ -73,6 +73,7 @@ async def apply(
     from hourglass.chain.transactions.account_config import KeyConfig
     from hourglass.cli.avs import outputs
     from hourglass.cli.avs.applying import Applier
+    from hourglass.cli.avs.own_bus import prepare_bus_folder
     from hourglass.cli.avs.plan_view import print_plan, review_plan
 
     config, record = load_avs(file)
@@ -81,8 +82,9 @@ async def apply(
     network_file = network_file or file.with_name("network.yaml")
     invitation = invitation or file.with_name("invitation.yaml")
     async with open_deployment(config, record, LogCache.of_user(print_note)) as deployment:
-        outputs.read_bus_certificate(config)
         outputs.read_network_settings(network_file, deployment)
+        prepare_bus_folder(config, record)
+        outputs.read_bus_certificate(config)
         applier = Applier(deployment, file, account)
         await applier.finish_previous_run()
         planned, fields = await await_with_progress("Reading the chains", review_plan(deployment, file))
@@ -91,8 +93,9 @@ async def apply(
             if account is not None:
                 require_consent(f"Apply these changes, paying from {account.address}?", yes)
         remaining = await applier.run(planned)
-        written = {}
-        if await _is_launched(deployment):
+        is_launched, written = await _is_launched(deployment), {}
+        # The files need not wait for the owner's signature, because `avs join` checks them against the chain.
+        if is_launched or not any(change.creates and change.sender is None for change in remaining.changes):
             outputs.write_network_file(network_file, deployment, invitation)
             outputs.write_invitation(invitation, deployment)
             written = {"network file": str(network_file), "invitation": str(invitation)}
@@ -102,6 +105,16 @@ async def apply(
     _show_result(
         output, result, remaining, applier.waiting, {"sent": applier.sent, "batches": applier.batches}
     )
+    if applier.waiting and output is Format.table:
+        # A former admin's handover is followed by the owner's operation, which needs another run.
+        is_last_round = not is_launched and all(
+            change.sender == deployment.sites[change.chain_id].timelock for change in remaining.changes
+        )
+        print_wrapped(
+            f"→ Once these calls are executed, the AVS is launched: send {invitation} to the other parties."
+            if is_last_round
+            else "→ Then run `hourglass avs apply` again."
+        )
 
 
 async def _is_launched(deployment: AvsDeployment) -> bool:
@@ -129,8 +142,6 @@ def _show_result(
         output, result | {"complete": "yes" if result["complete"] else "no", "sent": len(details["sent"])}
     )
     print_notes(notes)
-    if waiting:
-        print_wrapped("→ Then run `hourglass avs apply` again.")
 
 
 app.command()(join)

@@ -40,7 +40,8 @@ operator_sets:
     max_staleness_s: 12d13h # a stream can then run for five days on a weekly table that is half a day late
 operators: {operators} # the accounts that may register
 aggregators: {aggregators}
-creators: ["{owner}"] # the accounts that may register workflows
+aggregator_urls: {aggregator_urls} # each aggregator's status API, by account, for authors and payers
+creators: {creators} # the accounts that may register workflows
 
 slashing: # double-signing is slashed; a change replaces the slasher, which takes 17.5 days on Ethereum
   vetoer: "{guardian}" # can veto a slash
@@ -59,6 +60,7 @@ fees:
 
 bus:
   url: {bus}
+  {bus_folder} # `apply` creates the bus's certificate authority here; for someone else's bus, set ca_file instead
 """
 
 
@@ -87,11 +89,15 @@ class Draft:
     guardian: str = PLACEHOLDER
     operators: Sequence[str] = ()
     aggregators: Sequence[str] = field(default=(PLACEHOLDER,))
+    aggregator_urls: Mapping[str, str] = field(default_factory=dict)
+    creators: Sequence[str] = ()
+    """Default: the owner."""
     key: str = "deployer.key"
     delay: str = "2d"
     arbiter: str | None = None
     veto_window: str = "1d"
     bus: str = "tls://nats.example.org:4222"
+    bus_folder: str | None = "bus"
 
     def text(self) -> str:
         """Return the file's contents."""
@@ -111,11 +117,14 @@ class Draft:
             guardian=self.guardian,
             operators=json.dumps(list(self.operators)),
             aggregators=json.dumps(list(self.aggregators)),
+            aggregator_urls=json.dumps(dict(self.aggregator_urls)),
+            creators=json.dumps(list(self.creators or [self.owner])),
             key=json.dumps(self.key),
             delay=self.delay,
             arbiter=f'arbiter: "{self.arbiter}"' if self.arbiter else '# arbiter: "0x..."',
             veto_window=self.veto_window,
             bus=self.bus,
+            bus_folder=f"folder: {json.dumps(self.bus_folder)}" if self.bus_folder else "# folder: bus",
         )
 
 

@@ -1,4 +1,4 @@
-"""`hourglass avs join`: takes an operator from an invitation to a configured agent."""
+"""`hourglass avs join`: takes a party from an invitation to settings of its own."""
 
 import re
 from collections.abc import Mapping
@@ -12,16 +12,19 @@ from typer._click.globals import get_current_context
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.invitation import Invitation
+from hourglass.avs.roles import Role
 from hourglass.cli.avs.files import load_invitation
 from hourglass.cli.common.arguments import KeyPassword, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import SafeContext
 from hourglass.cli.common.output import Format, Output, print_wrapped, show_record
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.usage_errors import invalid_config_error
 
 MAX_INVITATION_BYTES = 2**20
+OPERATOR_OPTIONS = ("operator_sets", "allocate", "strategies", "allocation_delay", "metadata_uri", "admin")
 PERCENTAGE = re.compile(r"(\d{1,3}(?:\.\d{1,16})?) ?%")
 
 
@@ -34,8 +37,15 @@ class OperatorContext(SafeContext):
 async def join(
     context: OperatorContext,
     file: Annotated[Path, typer.Argument(metavar="INVITATION", help="The invitation that the AVS sent you.")],
+    role: Annotated[
+        Role, typer.Option("--as", help="Your role. A consumer that only reads is a payer without a key.")
+    ] = Role.operator,
     folder: Annotated[
-        Path, typer.Option(help="The folder for the keys and the agent's settings. Each AVS needs its own.")
+        Path,
+        typer.Option(
+            help="The folder for your keys and settings. Each AVS needs its own. Default: your role's name.",
+            show_default=False,
+        ),
     ] = Path("operator"),
     rpc_url: Annotated[
         str | None,
@@ -44,11 +54,20 @@ async def join(
     stake_rpc_url: Annotated[
         str | None, typer.Option(help="Your archive endpoint of the stake chain. Default: --rpc-url.")
     ] = None,
+    destination_rpc_urls: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--destination-rpc-url",
+            metavar="CHAIN=URL",
+            help="Your endpoint of a destination chain. An aggregator, an author and a guardian need one for each. "
+            "Repeatable.",
+        ),
+    ] = None,
     key: Annotated[
         Path | None,
         typer.Option(
-            help="The operator's key: a keystore, or a file with 64 hexadecimal digits. The agent does not get "
-            "it. Default: the Safe of --safe is the operator, or else a new key."
+            help="Your account's key: a keystore, or a file with 64 hexadecimal digits. An agent does not get "
+            "it. Default: the Safe of --safe is your account, or else an operator gets a new key."
         ),
     ] = None,
     password_file: KeyPassword = None,
@@ -83,20 +102,24 @@ async def join(
     yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
-    """Join an AVS as an operator: create keys, register in EigenLayer, allocate stake and write the agent's settings.
+    """Join an AVS: write your own settings from its invitation. An operator also registers and allocates stake.
 
-    Shows each transaction before sending it, and ends with what you are waiting for. Run the command again until
-    nothing is left: it reads your endpoints and keys from the folder, and sends only what is missing.
+    For an operator, the command creates keys, shows each transaction before sending it, and ends with what you are
+    waiting for. Run it again until nothing is left: it reads your endpoints and keys from the folder, and sends only
+    what is missing.
+
+    For any other role, the command sends nothing. It writes `aggregator.yaml` for an aggregator, and otherwise
+    `network.yaml`.
     """
     from hourglass.avs.joining import Choices, check_invitation
     from hourglass.cli.avs.join_run import JoinRun
     from hourglass.cli.avs.operator_folder import Given, OperatorFolder
 
-    has_delay = get_current_context().get_parameter_source("allocation_delay") is not ParameterSource.DEFAULT
+    _reject_options(("destination_rpc_urls",) if role is Role.operator else OPERATOR_OPTIONS, role)
     choices = Choices(
         _parse_share(allocate),
         frozenset(map(parse_address_argument, strategies or ())),
-        allocation_delay if has_delay else None,
+        allocation_delay if _is_given("allocation_delay") else None,
         metadata_uri,
         parse_address_argument(admin) if admin else None,
     )
@@ -104,6 +127,20 @@ async def join(
         raise invalid_config_error(f"{file} is larger than 1 MiB, which no invitation is.")
     invitation = load_invitation(file)
     check_invitation(invitation)
+    given = Given(rpc_url, stake_rpc_url, key, password_file)
+    if role is not Role.operator:
+        from hourglass.cli.avs.party_folder import PartyFolder
+        from hourglass.cli.avs.party_run import join_as_party
+
+        place = PartyFolder(
+            (folder if _is_given("folder") else Path(role.value)).absolute(), invitation, role
+        )
+        safe = context.account.address if is_for_safe() else None
+        urls = dict(map(_parse_endpoint, destination_rpc_urls or ()))
+        _show_party(
+            output, await await_with_progress("Reading the chains", join_as_party(place, given, urls, safe))
+        )
+        return
     home = OperatorFolder(folder.absolute(), invitation)
     if is_for_safe() and admin:
         raise invalid_config_error(
@@ -112,7 +149,29 @@ async def join(
         )
     sets = _choose_sets(invitation, operator_sets or home.joined_sets())
     run = JoinRun(home, sets, choices, context.account if is_for_safe() else None, yes, context.progress)
-    _show(output, await run.run(Given(rpc_url, stake_rpc_url, key, password_file)))
+    _show(output, await run.run(given))
+
+
+def _is_given(name: str) -> bool:
+    return get_current_context().get_parameter_source(name) is not ParameterSource.DEFAULT
+
+
+def _reject_options(names: tuple[str, ...], role: Role) -> None:
+    for option in get_current_context().command.params:
+        if option.name in names and _is_given(option.name):
+            raise invalid_config_error(
+                f"{option.opts[0]} does not apply to the {role.value}: omit it, or change --as."
+            )
+
+
+def _parse_endpoint(text: str) -> tuple[int, str]:
+    chain, _, url = text.partition("=")
+    if not (chain.isascii() and chain.isdigit() and url):
+        # The value is not shown, because it may contain an API key.
+        raise invalid_config_error(
+            "--destination-rpc-url: expected CHAIN=URL, such as 8453=https://base.example.org."
+        )
+    return int(chain), url
 
 
 def _parse_share(text: str | None) -> Fraction | None:
@@ -150,4 +209,24 @@ def _show(output: Format, result: dict[str, Any]) -> None:
         if waiting
         else f"→ Start the agent with `hourglass agent run --config {result['settings']}`. It runs no release until "
         "you accept it with `hourglass agent approve`."
+    )
+
+
+def _show_party(output: Format, result: dict[str, Any]) -> None:
+    if output is Format.json:
+        show_record(output, result)
+        return
+    show_record(
+        output, {name: result[name] for name in ("role", "account", "avs", "settings") if result[name]}
+    )
+    for wait in result["waiting"]:
+        print_wrapped(f"Waiting for {wait['for']}: {wait['detail']}")
+    if request := result["bus request"]:
+        print_wrapped(
+            f"→ Send the bus administrator `{request}`, to add to `hourglass bus init`. Never send bus.nk."
+        )
+    print_wrapped(
+        f"→ Once the bus has that key, run `hourglass aggregator run --config {result['settings']}`."
+        if result["role"] == Role.aggregator.value
+        else f"→ Pass `--network {result['settings']}` to other commands, or set HOURGLASS_NETWORK to that file."
     )

@@ -10,6 +10,7 @@ from agent.config import AgentConfig
 from agent.signer.keys import open_keys, operator_address
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.exposure import Exposure, read_exposures
+from hourglass.avs.invitation import Invitation
 from hourglass.avs.joining import Choices, Core, Joining, Wait, list_judges
 from hourglass.avs.networks import BUILT_IN, stake_settings
 from hourglass.avs.slasher import SlashingScope
@@ -114,19 +115,7 @@ class JoinRun:
 
     async def _verify(self, source: EvmChain, core: Core) -> None:
         await core.chain.check_chain_id()
-        genuine = BUILT_IN.get(source.chain_id, {})
-        expected = {
-            "avs": core.invitation.avs,
-            "verifier": genuine.get("bn254_verifier"),
-            "ecdsaVerifier": genuine.get("ecdsa_verifier"),
-        }
-        for function, address in expected.items():
-            (found,) = await source.view(source.machine, source.state_machine, function)
-            if address and found not in (Address.parse(address), ZERO_ADDRESS):
-                raise invalid_config_error(
-                    f"The invitation's state machine has {found} as its {function}, not {address}. Do not use this "
-                    "invitation."
-                )
+        await verify_state_machine(source, core.invitation)
         for entry in self.sets:
             await core.check_operator_set(entry)
 
@@ -209,6 +198,23 @@ class JoinRun:
                 Wait("bus credentials", f"{_bus_request(config.bus, joining.operator)} {problem}".strip())
             )
         return waits
+
+
+async def verify_state_machine(source: EvmChain, invitation: Invitation) -> None:
+    """Raise ConfigError unless the state machine has the invitation's AVS and EigenLayer's verifiers."""
+    genuine = BUILT_IN.get(source.chain_id, {})
+    expected = {
+        "avs": invitation.avs,
+        "verifier": genuine.get("bn254_verifier"),
+        "ecdsaVerifier": genuine.get("ecdsa_verifier"),
+    }
+    for function, address in expected.items():
+        (found,) = await source.view(source.machine, source.state_machine, function)
+        if address and found not in (Address.parse(address), ZERO_ADDRESS):
+            raise invalid_config_error(
+                f"The invitation's state machine has {found} as its {function}, not {address}. Do not use this "
+                "invitation."
+            )
 
 
 def _note(text: str) -> None:

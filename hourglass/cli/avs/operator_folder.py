@@ -125,10 +125,7 @@ class OperatorFolder:
                 self._create_key(self._signing_key(entry.number, kind.value), kind)
         if not exists:
             self._save_account(given)
-            if not (self.path / "bus.nk").exists():
-                write_private_file(self.path / "bus.nk", f"{new_seed()}\n".encode())
-            if self.invitation.bus and self.invitation.bus.ca_certificate:
-                write_text(self.path / "authority.pem", self.invitation.bus.ca_certificate)
+            save_bus_files(self.path, self.invitation)
         # RPC URLs often contain API keys.
         write_text(self.settings_file, HEADER + yaml.safe_dump(values, sort_keys=False), is_secret=True)
 
@@ -193,7 +190,7 @@ class OperatorFolder:
                 ),
                 "eigenlayer": stake.eigenlayer.model_dump(include={"key_registrar", "cross_chain_registry"}),
             },
-            "bus": self._bus_settings(),
+            "bus": bus_settings(self.path, invitation),
             "operator": str(operator or self._generate_account()),
             "operator_sets": [],
             "journal": str(self.path / "state" / "journal.sqlite"),
@@ -204,9 +201,19 @@ class OperatorFolder:
             },
         }
 
-    def _bus_settings(self) -> dict[str, Any]:
-        bus, settings = self.invitation.bus, {"nkey_seed_file": str(self.path / "bus.nk")}
-        if bus is None:
-            return settings
-        tls = {"ca_file": str(self.path / "authority.pem")} if bus.ca_certificate else {}
-        return {"url": bus.url, **settings, **({"tls": tls} if tls or bus.url.startswith("tls:") else {})}
+
+def bus_settings(folder: Path, invitation: Invitation) -> dict[str, Any]:
+    """Return the `bus` section of a party whose files are in this folder."""
+    bus, settings = invitation.bus, {"nkey_seed_file": str(folder / "bus.nk")}
+    if bus is None:
+        return settings
+    tls = {"ca_file": str(folder / "authority.pem")} if bus.ca_certificate else {}
+    return {"url": bus.url, **settings, **({"tls": tls} if tls or bus.url.startswith("tls:") else {})}
+
+
+def save_bus_files(folder: Path, invitation: Invitation) -> None:
+    """Write the files that `bus_settings` names. Never replaces a key. Raises ConfigError."""
+    if not (folder / "bus.nk").exists():
+        write_private_file(folder / "bus.nk", f"{new_seed()}\n".encode())
+    if invitation.bus and invitation.bus.ca_certificate:
+        write_text(folder / "authority.pem", invitation.bus.ca_certificate)

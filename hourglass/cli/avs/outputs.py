@@ -23,7 +23,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS
 RECORD_HEADER = (
     "# Written by `hourglass avs apply`. Keep this file in version control, next to the AVS file.\n"
 )
-INVITATION_HEADER = "# An invitation to operate this AVS. It contains no secrets.\n"
+INVITATION_HEADER = "# An invitation to take part in this AVS. It contains no secrets.\n"
 NETWORK_HEADER = (
     "# `hourglass avs apply` updates the endpoints and addresses in this file, and keeps other settings.\n"
 )
@@ -56,24 +56,25 @@ async def _chain_record(site: Site) -> ChainRecord:
 
 
 def read_bus_certificate(config: AvsConfig) -> str | None:
-    """Return the text of `bus.ca_file`. Raises ConfigError if it is unreadable or holds anything but certificates."""
-    if config.bus is None or config.bus.ca_file is None:
+    """Return the bus's CA certificate. Raises ConfigError if it is unreadable or holds anything but certificates."""
+    if config.bus is None or (file := config.bus.authority_file) is None:
         return None
+    setting = "`bus.ca_file`" if config.bus.ca_file else "The certificate in `bus.folder`"
     try:
-        return InvitedBus(
-            url=config.bus.url, ca_certificate=config.bus.ca_file.read_text("utf-8")
-        ).ca_certificate
+        return InvitedBus(url=config.bus.url, ca_certificate=file.read_text("utf-8")).ca_certificate
     except OSError as error:
-        raise invalid_config_error(f"`bus.ca_file`, {config.bus.ca_file}: {error.strerror}.") from error
+        raise invalid_config_error(f"{setting}, {file}: {error.strerror}.") from error
     except (ValidationError, UnicodeError):
-        detail = f"`bus.ca_file`, {config.bus.ca_file}, must hold PEM certificates and no private key."
+        detail = f"{setting}, {file}, must hold PEM certificates and no private key."
         raise invalid_config_error(detail) from None
 
 
 def write_invitation(path: Path, deployment: AvsDeployment) -> None:
     """Write the invitation. Raises ConfigError."""
     invitation = build_invitation(deployment, read_bus_certificate(deployment.config))
-    _write(path, INVITATION_HEADER, invitation.model_dump(exclude_none=True, mode="json"))
+    # Operators on 0.6.0 reject an invitation with this field.
+    unused = set() if invitation.aggregator_urls else {"aggregator_urls"}
+    _write(path, INVITATION_HEADER, invitation.model_dump(exclude_none=True, exclude=unused, mode="json"))
 
 
 def read_network_settings(path: Path, deployment: AvsDeployment) -> dict[str, Any]:
@@ -127,11 +128,13 @@ def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[
     settings = before | {"chain": chain, "chains": chains}
     if judge := source.contracts.judge:
         settings["judge"] = judge
+    if urls := config.aggregator_urls.values():
+        settings["aggregators"] = list(dict.fromkeys([*(before.get("aggregators") or ()), *urls]))
     if config.bus:
         bus = settings["bus"] = {"url": config.bus.url} | (before.get("bus") or {})
-        # The bus's certificate authority usually comes into being after the first run.
-        if config.bus.ca_file and bus["url"] == config.bus.url:
-            bus["tls"] = {"ca_file": str(config.bus.ca_file.absolute())} | (bus.get("tls") or {})
+        # The bus's certificate authority may come into being after the first run.
+        if (authority := config.bus.authority_file) and bus["url"] == config.bus.url:
+            bus["tls"] = {"ca_file": str(authority.absolute())} | (bus.get("tls") or {})
     return settings
 
 

@@ -17,6 +17,9 @@ if TYPE_CHECKING:
 
 ACCOUNTS = ("deployer", "owner", "guardian", "aggregator", *(f"operator-{number}" for number in range(1, 6)))
 """The names of anvil's accounts, after the first, which transports the tables."""
+OWNERS_ACCOUNTS = ("deployer", "owner")
+FOLDERS = {"aggregator": "aggregator-1"}
+"""The folders that are not named like their accounts."""
 
 
 def rehearse(
@@ -34,13 +37,14 @@ def rehearse(
 ) -> None:
     """Run two local chains with only stand-ins for EigenLayer, until Ctrl-C, to rehearse a launch.
 
-    Writes an AVS file for these chains, and funded keys for a deployer, an owner, a guardian, an arbiter, an
-    aggregator and five operators. Each operator has 100 ether of stake, and tables follow changes within a block.
+    Writes the owner's AVS file and keys, and a folder with a funded key for each other party: an author, a guardian, an
+    arbiter, a payer, two aggregators and five operators. The chains, the bus and the aggregators get free ports.
+    Each operator has 100 ether of stake, and tables follow changes within a block.
     The chains have the block times of Ethereum and Base, and agents wait for the same confirmations as there.
     """
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise invalid_config_error(f"{folder} is not an empty folder: delete it, or name another folder.")
-    asyncio.run(run_until_signal(_run(folder, block_time)))
+    asyncio.run(run_until_signal(_run(folder.absolute(), block_time)))
 
 
 async def _run(folder: Path, block_s: float) -> None:
@@ -48,10 +52,10 @@ async def _run(folder: Path, block_s: float) -> None:
 
     print_note("Starting two local chains …")
     async with start_rehearsal() as rehearsal:
-        file = write_rehearsal_files(folder, rehearsal)
+        await write_rehearsal_files(folder, rehearsal)
         for chain in rehearsal.chains:
             out.print(f"  chain {chain.chain_id}  {chain.rpc_url}")
-        out.print(f"  AVS file     {file}", soft_wrap=True)
+        out.print(f"  AVS file     {folder / 'avs.yaml'}", soft_wrap=True)
         out.print(
             f"The chains are running. In another terminal, run `hourglass avs plan` in {folder}.",
             soft_wrap=True,
@@ -59,15 +63,23 @@ async def _run(folder: Path, block_s: float) -> None:
         await rehearsal.keep_running(print_note, block_s)
 
 
-def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Path:
-    """Write the keys and an AVS file for the rehearsal's chains, and return the AVS file's path."""
+async def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Draft:
+    """Write each party's key, and the AVS file, to an absolute folder. Return the file's values. Raises ConfigError."""
     from hourglass.cli.avs.outputs import write_text
-    from hourglass.testing.rehearsal import ARBITER, STRATEGY
+    from hourglass.testing.nats_server import free_port
+    from hourglass.testing.rehearsal import MORE_ACCOUNTS, STRATEGY
 
-    accounts = dict(zip(ACCOUNTS, rehearsal.chains[0].accounts[1:], strict=True)) | {"arbiter": ARBITER}
+    accounts = dict(zip(ACCOUNTS, rehearsal.chains[0].accounts[1:], strict=True)) | MORE_ACCOUNTS
     for name, account in accounts.items():
-        write_text(folder / f"{name}.key", account.secret.hex(), is_secret=True)
+        file = (
+            Path(f"{name}.key") if name in OWNERS_ACCOUNTS else Path(FOLDERS.get(name, name), "account.key")
+        )
+        write_text(folder / file, account.secret.hex(), is_secret=True)
+        # Scripts written for 0.6.0 find these keys next to the AVS file.
+        if name in (*ACCOUNTS, "arbiter") and not (link := folder / f"{name}.key").exists():
+            link.symlink_to(file)
     addresses = {name: str(account.address) for name, account in accounts.items()}
+    aggregators = [addresses["aggregator"], addresses["aggregator-2"]]
     source, destination = map(rehearsal.chain_settings, rehearsal.chains)
     draft = Draft(
         source,
@@ -76,12 +88,15 @@ def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Path:
         addresses["owner"],
         addresses["guardian"],
         operators=[address for name, address in addresses.items() if name.startswith("operator")],
-        aggregators=[addresses["aggregator"]],
-        key=str((folder / "deployer.key").resolve()),
+        aggregators=aggregators,
+        aggregator_urls={address: f"http://127.0.0.1:{await free_port()}" for address in aggregators},
+        creators=[addresses["author"], addresses["owner"]],
+        key=str(folder / "deployer.key"),
         delay="30s",
         arbiter=addresses["arbiter"],
         veto_window="5m",
-        bus="tls://127.0.0.1:4222",
+        bus=f"tls://127.0.0.1:{await free_port()}",
+        bus_folder=str(folder / "bus"),
     )
     write_text(folder / "avs.yaml", draft.text())
-    return folder / "avs.yaml"
+    return draft

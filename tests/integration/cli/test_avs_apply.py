@@ -83,11 +83,12 @@ async def test_a_safe_launches_on_two_chains_and_changes_wait_for_the_timelock(l
     planned = {row["change"]: row["gas"] for row in plan["chains"][0]["changes"] if row["by"] == "anyone"}
     assert planned == {row["change"]: row["gas"] for row in deployed["sent"] if row["chain"] == SOURCE}
     assert waits(deployed) == [(SOURCE, "signature"), (DESTINATION, "signature")]
-    assert not launch.file.with_name("invitation.yaml").exists()
+    written = {name: launch.file.with_name(name).read_text() for name in ("invitation.yaml", "network.yaml")}
 
     await sign_batches(deployed)
     launched = await launch.apply()
     assert (launched["complete"], launched["sent"], launched["batches"]) == (True, [], [])
+    assert written == {name: launch.file.with_name(name).read_text() for name in written}, "one run is enough"
     assert [wait["for"] for wait in launched["waiting"]] == ["table"] * 3
     await assert_only_timelocks_rule(launch, first.address, launch.account("deployer").address)
 

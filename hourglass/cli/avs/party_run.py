@@ -1,0 +1,110 @@
+"""Runs `hourglass avs join --as`: verifies a party's endpoints and role on-chain, and writes its settings."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from aggregator.config import AggregatorConfig
+from hourglass.avs.exposure import read_exposures
+from hourglass.avs.invitation import Invitation
+from hourglass.avs.joining import list_judges
+from hourglass.avs.roles import Role
+from hourglass.avs.slasher import SlashingScope
+from hourglass.bus.node_keys import public_key
+from hourglass.chain.client import EvmChain
+from hourglass.chain.roles import ROLES
+from hourglass.chain.transactions.account import open_account
+from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.cli.avs.join_run import verify_state_machine
+from hourglass.cli.avs.operator_folder import Given
+from hourglass.cli.avs.party_folder import PartyFolder
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.settings.loading import check_settings
+from hourglass.settings.raw_settings import RawSettings
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address, OperatorSetId
+from messages.node_permissions import author_name
+from messages.subjects import aggregator_consumer_name
+
+
+async def join_as_party(
+    home: PartyFolder, given: Given, destination_urls: Mapping[int, str], safe: Address | None
+) -> dict[str, Any]:
+    """Write the party's settings, and return the command's result. Sends nothing. Raises ChainError or ConfigError."""
+    role, account = home.role, await _find_account(home, given, safe)
+    values = home.draft(given, destination_urls, account)
+    raw = RawSettings(values, None)
+    config = (
+        check_settings(raw, AggregatorConfig)
+        if role is Role.aggregator
+        else check_settings(raw, NetworkConfig)
+    )
+    async with EvmChain.connect(config.chain, monotonic=True) as source:
+        await verify_state_machine(source, home.invitation)
+        judge = await _find_judge(source, home.invitation)
+        is_listed = account is None or await _is_listed(source, role, account)
+    for destination in config.chains:
+        async with open_remote_deliveries(destination.to_chain_config()) as remote:
+            await remote.read_config()
+    home.save(({"judge": str(judge)} if judge else {}) | values)
+    seed_file = config.bus.nkey_seed_file if home.uses_bus and config.bus else None
+    bus_key, request = seed_file and public_key(seed_file), None
+    if account and bus_key:
+        name = aggregator_consumer_name(account) if role is Role.aggregator else author_name(account)
+        request = f"--public-key {name}={bus_key}"
+    setting = "aggregators" if role is Role.aggregator else "creators"
+    admission = {
+        "for": "admission",
+        "detail": f"Ask the owner to apply an AVS file with {account} in `{setting}`.",
+    }
+    return {
+        "role": role.value,
+        "account": account and str(account),
+        "avs": home.invitation.avs,
+        "settings": str(home.settings_file),
+        "bus public key": bus_key,
+        "bus request": request,
+        "ready": is_listed,
+        "waiting": [] if is_listed else [admission],
+    }
+
+
+async def _find_account(home: PartyFolder, given: Given, safe: Address | None) -> Address | None:
+    """Return the party's address, which only a guardian and a payer may leave open."""
+    if safe and home.role is Role.aggregator:
+        raise invalid_config_error("An aggregator signs by itself, so it cannot be a Safe: pass --key.")
+    if safe:
+        return safe
+    key, saved = given.key_config, home.read().get("key")
+    if key is None and saved:
+        key = check_settings(RawSettings(saved, None), KeyConfig)
+    if key is not None:
+        return (await open_account(key)).address
+    if home.role in (Role.aggregator, Role.author):
+        options = "--key" if home.role is Role.aggregator else "--key or --safe"
+        raise invalid_config_error(f"The bus admits an {home.role.value} by its account: pass {options}.")
+    return None
+
+
+async def _is_listed(source: EvmChain, role: Role, account: Address) -> bool:
+    if role is Role.aggregator:
+        return account in await source.aggregators()
+    if role is Role.author:
+        asked = "hasRole", ROLES["workflow-creator"], account
+        return bool((await source.view(source.machine, source.state_machine, *asked))[0])
+    return True
+
+
+async def _find_judge(source: EvmChain, invitation: Invitation) -> Address | None:
+    """Return the judge that EigenLayer's slasher trusts. Only a state machine on the stake chain has one."""
+    stake = invitation.stake_chain
+    if stake.chain_id != source.chain_id:
+        return None
+    core = stake.eigenlayer.allocation_manager, stake.eigenlayer.key_registrar
+    manager, registrar = (Address.parse(str(address)) for address in core)
+    scope, avs = await SlashingScope.find(source, source, manager, registrar), Address.parse(invitation.avs)
+    exposures = {
+        entry.id: await read_exposures(scope, OperatorSetId(avs, entry.id))
+        for entry in invitation.operator_sets
+    }
+    return next(iter(list_judges(exposures)), None)
