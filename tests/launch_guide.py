@@ -1,15 +1,15 @@
-"""Follows the launch guide line by line, as a reader who plays every party."""
+"""Follows the launch guide line by line, with a terminal and a folder for each party, and counts the work."""
 
 import asyncio
 import os
 import re
 import shlex
-import shutil
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from string import Template
 from tempfile import TemporaryFile
@@ -24,36 +24,52 @@ from hourglass.runtime.process_group import child_process_group, stop_process
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.fork_server import NodeLaunch
 from hourglass.testing.forked_nodes import ForkedNode
-from hourglass.testing.nats_server import find_nats_server, free_port
+from hourglass.testing.nats_server import find_nats_server
 
 PAGE = ROOT / "docs/developers/launch.md"
 BLOCK = re.compile(r"^```(\w+)(?: title=\"Part of (\S+)\")?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-OPERATORS = tuple(f"operator-{number}" for number in range(1, 6))
-CHAINS = ("31337", "31338")
+HEADINGS = {
+    "# The owner": "owner",
+    "# The author": "author",
+    "# The guardian": "guardian",
+    "# A payer": "payer",
+    "# Each operator": "operator",
+    "# Each aggregator": "aggregator",
+}
+"""The first line of each shell block, and the role that runs it. Other blocks edit the previous role's files."""
+COUNTED = ("owner", "author")
+FIRST_READING = "hourglass consumer"
+"""The command that shows the first paid feed value, and so ends the count."""
 PRINTED = {
-    "AVS": r"^avs +(0x\w+)",
-    "BUS_KEY": r"(agent-\w+=U\w+)",
+    "AVS": r"^ *avs +(0x\w+)",
+    "AUTHOR": r"^ *account +(0x\w+)",
+    "BUS_KEYS": r"((?:agent|aggregator|author)-\w+=U\w+)",
     "DIGEST": r"(0x[0-9a-f]{64})",
     "POLICY": r"^ *policy +(0x\w+)",
     "FEED": r"^ *feed +(0x\w+)",
     "EXECUTION": r"^ *execution +(0x\w+)",
 }
 """The place in a command's output of each value that the guide names."""
-PARTIES = dict.fromkeys(("OPERATOR", "BUS_KEY"), OPERATORS) | {"CHAIN": CHAINS}
-"""The variables with which a line runs once per operator or per chain."""
 READY = {
     "hourglass avs rehearse": "The chains are running",
     "hourglass": "ready",
     "nats-server": "Server is ready",
 }
 REPEATED: dict[str, Callable[[str], object]] = {
-    "hourglass avs join": lambda said: re.findall(r"Waiting for ([\w ]+):", said) == ["bus credentials"],
+    "hourglass avs join ../invitation.yaml --key": lambda said: (
+        re.findall(r"Waiting for ([\w ]+):", said) == ["bus credentials"]
+    ),
     "hourglass release publish $SIGN": lambda said: "ticker version 1" in said,
     "hourglass consumer": lambda said: re.search(r"5,?001\.00|500,?100", said),
-    "hourglass fees ticks": lambda said: said.count("0x") >= len(OPERATORS),
+    "hourglass fees ticks": lambda said: said.count("0x") >= 5,
 }
 """The commands that the reader repeats, and the output that ends the wait."""
-EXIT_CODES = {"hourglass release publish --no-wait": (0, 4), "hourglass avs check": (0, 1)}
+EXIT_CODES = {
+    "hourglass release publish --no-wait": (0, 4),
+    "hourglass avs check": (0, 1),
+    "hourglass fees withdraw --network aggregator": (0, 1),
+}
+BATCH_FILE = re.compile(r"(\S*safe-(\d+)-\S+\.json|\S*avs\.(\d+)(?:\.part\d+)?\.safe\.json)")
 
 
 def _lookup(table: dict[str, Any], line: str, default: Any = None) -> Any:
@@ -67,149 +83,188 @@ def _merged(settings: Any, part: Any) -> Any:
 
 
 @dataclass
+class Terminal:
+    """One party's shell. It sees only its own variables, and the values that other parties have published."""
+
+    name: str
+    cwd: Path
+    variables: dict[str, str] = field(default_factory=dict)
+    safes: dict[str, RealSafe] = field(default_factory=dict)
+    """The party's Safe by chain ID, if it signs with one."""
+    node: Any = None
+    """The latest command that keeps running."""
+
+
+@dataclass
+class Counts:
+    """The work from empty chains to the first paid feed value."""
+
+    commands: list[str] = field(default_factory=list)
+    """Every program that the owner or the author ran, including repeats. `cd` and `export` start none."""
+    rounds: list[str] = field(default_factory=list)
+    """The commands after which the launch waited for a Safe. One command's batches on all chains are one round."""
+    safe_transactions: int = 0
+    gas: dict[str, int] = field(default_factory=dict)
+    """All parties' gas by chain ID, without the deployment of the Safes and the transport of operator tables."""
+
+
+@dataclass
 class Reader:
-    """A reader of the guide. With `has_safe`, a real Safe replaces the rehearsal's owner key."""
+    """A reader of the guide. With `has_safe`, real Safes replace the keys of the owner and the author."""
 
     folder: Path
     stack: AsyncExitStack
     has_safe: bool = False
-    said: list[tuple[str, str]] = field(default_factory=list)
-    """Every command so far, with its output."""
+    start_chains: Callable[["Reader"], Awaitable[None]] | None = None
+    """Replaces `avs rehearse`: starts other development chains, and fills `folder` as that command does."""
+    said: list[tuple[str, str, str]] = field(default_factory=list)
+    """Every command so far: the party, the line and the output."""
     values: dict[str, dict[str, str]] = field(default_factory=lambda: {"": {}})
-    """The shell variables: everyone's under "", and those of each operator and chain."""
+    """The published values: those of all chains under "", and those of each chain under its ID."""
     chains: dict[str, DevelopmentChain] = field(default_factory=dict)
-    safes: dict[str, RealSafe] = field(default_factory=dict)
-    cwd: Path = ROOT
-    _running: dict[str, Any] = field(default_factory=dict)
-    _replacements: dict[str, str] = field(default_factory=dict)
+    terminals: dict[str, list[Terminal]] = field(default_factory=dict)
+    """The terminals of each role."""
+    counts: Counts = field(default_factory=Counts)
+    _first_blocks: dict[str, int] = field(default_factory=dict)
+    _is_counting: bool = True
 
     async def follow(self) -> None:
-        ports = {port: str(await free_port()) for port in ("4222", "9000")}
-        self._replacements, self.cwd = {"/tmp/launch": str(self.folder), **ports}, self.folder.parent
-        self.values |= {name: {"OPERATOR": name} for name in OPERATORS} | {
-            name: {"CHAIN": name} for name in CHAINS
-        }
+        self.terminals["owner"] = [Terminal("owner", self.folder.parent)]
         for step in self.steps():
             await step()
 
     def steps(self) -> Iterator[Callable[[], Awaitable[None]]]:
-        page = re.sub(
-            "|".join(self._replacements), lambda found: self._replacements[found[0]], PAGE.read_text("utf-8")
-        )
-        for language, file, text in BLOCK.findall(page):
+        role = "owner"
+        for language, file, text in BLOCK.findall(
+            PAGE.read_text("utf-8").replace("/tmp/launch", str(self.folder))
+        ):
             if language == "sh":
-                yield from (lambda line=line: self.enter(line) for line in text.splitlines())
-            elif language == "yaml":
-                yield lambda file=file, text=text: asyncio.to_thread(self.edit, file, yaml.safe_load(text))
+                heading, *lines = text.splitlines()
+                role = HEADINGS[heading]
+                yield from (partial(self.enter, role, line) for line in lines)
             else:
-                yield lambda text=text: asyncio.to_thread((self.cwd / text.split()[1]).write_text, text)
+                yield partial(asyncio.to_thread, self._write, role, file, text)
 
-    def settings(self, file: str) -> Any:
+    def _write(self, role: str, file: str, text: str) -> None:
+        """Merge a "Part of" block into its file, or replace the file that a block's first line names."""
+        for terminal in self.terminals[role]:
+            if file:
+                self.edit(terminal.cwd / file, yaml.safe_load(self._substitute(terminal, text)))
+            else:
+                (terminal.cwd / text.split()[1]).write_text(text)
+
+    def settings(self, file: str | Path) -> Any:
         return yaml.safe_load((self.folder / file).read_text("utf-8"))
 
-    def edit(self, file: str, part: dict[str, Any]) -> None:
+    def edit(self, file: str | Path, part: dict[str, Any]) -> None:
         (self.folder / file).write_text(yaml.safe_dump(_merged(self.settings(file), part)), "utf-8")
 
-    def output_of(self, start: str, end: str = "") -> str:
+    def output_of(self, start: str, end: str = "", party: str | None = None) -> str:
         """Return the output of the latest command that starts and ends like this."""
         return next(
-            said for line, said in reversed(self.said) if line.startswith(start) and line.endswith(end)
+            said
+            for name, line, said in reversed(self.said)
+            if line.startswith(start) and line.endswith(end) and party in (None, name)
         )
 
-    async def enter(self, line: str) -> None:
-        """Run a line of the guide, for each party that it applies to."""
-        parties = next(
-            (PARTIES[name] for name in re.findall(r"\$(\w+)", line.split("#")[0]) if name in PARTIES), ("",)
-        )
-        if parties is OPERATORS and "bus init" not in line:
-            await asyncio.gather(*(self._enter_as(party, line) for party in parties))
-        else:
-            for party in parties:
-                await self._enter_as(party, line)
-        if line.startswith("hourglass avs rehearse"):
-            await self._read_rehearsal()
+    async def enter(self, role: str, line: str) -> None:
+        """Run a line of the guide in each terminal of a role. A line with $CHAIN runs once per chain."""
+        for chain in self.chains if "$CHAIN" in line else ("",):
+            runs = [partial(self._enter_as, terminal, chain, line) for terminal in self.terminals[role]]
+            if role == "operator":
+                await asyncio.gather(*(run() for run in runs))
+            else:
+                for run in runs:
+                    await run()
+            if line.startswith(FIRST_READING) and self._is_counting:
+                await self._stop_counting()
 
-    async def _enter_as(self, party: str, line: str) -> None:
-        words = shlex.split(line, comments=True)
-        words = [Template(word).substitute(self.values[""] | self.values[party]) for word in words]
+    def _substitute(self, terminal: Terminal, text: str, chain: str = "") -> str:
+        own = terminal.variables | {"PWD": str(terminal.cwd)}
+        return Template(text).substitute(self.values[""] | self.values[chain] | own)
+
+    async def _enter_as(self, terminal: Terminal, chain: str, line: str) -> None:
+        words = shlex.split(self._substitute(terminal, line.partition(" # ")[0], chain))
         if words[0] == "cd":
-            self.cwd = (self.cwd / words[1]).resolve()
+            terminal.cwd = (terminal.cwd / words[1]).resolve()
         elif words[0] == "export":
-            self.values[""].setdefault(*words[1].split("=", 1))
-        elif words[0] == "cp":
-            (source,) = self.cwd.glob(words[1])
-            shutil.copy(source, self.cwd / words[2])
+            terminal.variables.setdefault(*words[1].split("=", 1))
         elif line.startswith("hourglass avs rehearse"):
-            # With Ethereum's block time, the guide's transactions would take a quarter of an hour.
-            await self.start([*words[:-1], "--block-time=0"], _lookup(READY, line))
+            await self._start_chains(terminal, words[:-1])
         elif words[-1] == "&":
-            await self.start(words[:-1], _lookup(READY, line))
-        elif self.has_safe and words[-1] == "owner.key":
-            for chain_id, safe in self.safes.items():
-                await safe.execute_file(self.folder / f"avs.{chain_id}.safe.json")
+            await self.start(terminal, words[:-1], _lookup(READY, line))
         else:
-            if words[-2:] == ["--network", "aggregator.yaml"]:
-                self._running["aggregator"].send_signal(signal.SIGTERM)
-                assert await self._running["aggregator"].wait() == 0
+            if terminal.safes and words[-2:] == ["--key", "owner.key"]:
+                words = words[:-2]
+            if words[1:3] == ["fees", "withdraw"] and terminal.name.startswith("aggregator"):
+                terminal.node.send_signal(signal.SIGTERM)
+                assert await terminal.node.wait() == 0
             async with asyncio.timeout(PATIENCE_S):
-                while not _lookup(REPEATED, line, lambda _: True)(said := await self.run(words)):
+                while not _lookup(REPEATED, line, lambda _: True)(said := await self.run(terminal, words)):
                     await asyncio.sleep(1)
-            for name in re.findall(r"# prints \$(\w+)", line):
+            for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
                 found = re.search(PRINTED[name], said, re.MULTILINE)
                 assert found, f"{line}\n{said}"
-                self.values[party][name] = found[1]
+                earlier = f"{self.values[''].get(name, '')} --public-key " if name == "BUS_KEYS" else ""
+                self.values[chain][name] = earlier + found[1]
 
-    async def run(self, words: list[str]) -> str:
-        """Run a command to its end, let the Safe execute the batches that it wrote, and return its output."""
+    async def run(self, terminal: Terminal, words: list[str]) -> str:
+        """Run a command to its end, let the party's Safe execute the batches that it wrote, and return its output."""
         line = " ".join(words)
         with TemporaryFile() as log:
-            process, output = await self.spawn(words, log)
+            process, output = await self.spawn(terminal, words, log)
             said = (await output.read()).decode()
             code = await process.wait()
             log.seek(0)
             said += log.read().decode()
-        self.record(line, said)
+        self.record(terminal, line, said)
         assert code in _lookup(EXIT_CODES, line, (0,)), f"{line} exited with {code}:\n{said}"
-        for file, chain_id in dict.fromkeys(re.findall(r"(\S*safe-(\d+)-\S+\.json)", said)):
-            await self.safes[chain_id].execute_file(self.cwd / file)
+        batches = {file: one or other for file, one, other in BATCH_FILE.findall(said)}
+        for file, chain_id in batches.items():
+            await terminal.safes[chain_id].execute_file(terminal.cwd / file)
+        if batches and self._is_counting:
+            self.counts.rounds.append(line)
+            self.counts.safe_transactions += len(batches)
         return said
 
-    def record(self, line: str, said: str) -> None:
-        self.said.append((line, said))
-        sys.stdout.write(f"$ {line}\n{said}\n")
+    def record(self, terminal: Terminal, line: str, said: str) -> None:
+        self.said.append((terminal.name, line, said))
+        if terminal.name in COUNTED and self._is_counting:
+            self.counts.commands.append(line)
+        sys.stdout.write(f"{terminal.name}$ {line}\n{said}\n")
         sys.stdout.flush()
 
-    async def start(self, words: list[str], ready: str) -> None:
+    async def start(self, terminal: Terminal, words: list[str], ready: str) -> None:
         """Start a command that keeps running, and wait until it says that it is ready."""
-        name = re.sub(r"\W+", "-", " ".join(words[:5]).replace(str(self.folder), ""))
+        name = re.sub(r"\W+", "-", " ".join([terminal.name, *words[:3]]))
         log = self.stack.enter_context((self.folder.parent / f"{name}.log").open("w+b"))
-        process, output = await self.spawn(words, log)
-        self._running[words[1]], said = process, ""
+        terminal.node, output = await self.spawn(terminal, words, log)
+        said = ""
         async with asyncio.timeout(PATIENCE_S):
             while ready not in said:
                 said += (more := (await output.readline()).decode())
                 assert more, f"{words} ended:\n{said}{await asyncio.to_thread(Path(log.name).read_text)}"
-        self.record(" ".join(words), said)
+        self.record(terminal, " ".join(words), said)
 
-    async def spawn(self, words: list[str], log: Any) -> tuple[Any, asyncio.StreamReader]:
+    async def spawn(self, terminal: Terminal, words: list[str], log: Any) -> tuple[Any, asyncio.StreamReader]:
         environment = {
             **os.environ,
             "COLUMNS": "240",
-            "HOURGLASS_NETWORK": self.values[""].get("HOURGLASS_NETWORK", ""),
+            "HOURGLASS_NETWORK": terminal.variables.get("HOURGLASS_NETWORK", ""),
         }
         if words[1:3] == ["agent", "run"]:
             # Tests that run at the same time have the same operator accounts, on chains of their own.
             environment["HOURGLASS_KEY_LOCKS"] = str(self.folder)
         if words[0] == "hourglass":
             # Forking saves the second that each of the guide's commands would spend on imports.
-            node = await ForkedNode.start(NodeLaunch(tuple(words[1:]), environment, str(self.cwd)), log)
+            node = await ForkedNode.start(NodeLaunch(tuple(words[1:]), environment, str(terminal.cwd)), log)
             self.stack.push_async_callback(node.wait)
             self.stack.callback(node.send_signal, signal.SIGTERM)
             return node, node.output
         process = await asyncio.create_subprocess_exec(
             find_nats_server() if words[0] == "nats-server" else words[0],
             *words[1:],
-            cwd=self.cwd,
+            cwd=terminal.cwd,
             env=environment,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
@@ -219,19 +274,61 @@ class Reader:
         assert process.stdout is not None
         return process, process.stdout
 
-    async def _read_rehearsal(self) -> None:
-        """Take the values that the guide tells the reader to look up, and choose the owner."""
+    async def _start_chains(self, owner: Terminal, words: list[str]) -> None:
+        """Start the chains, open the other parties' terminals, and set the values that the guide's table names."""
+        if self.start_chains:
+            await self.start_chains(self)
+            self.record(owner, "hourglass avs init", "")
+        else:
+            # With Ethereum's block time, the guide's transactions would take a quarter of an hour.
+            await self.start(owner, [*words, "--block-time=0"], READY["hourglass avs rehearse"])
         file = self.settings("avs.yaml")
-        for chain in (file["chain"], *file["chains"]):
-            connecting = DevelopmentChain.connect(chain["rpc_url"])
-            self.chains[str(chain["chain_id"])] = await self.stack.enter_async_context(connecting)
-        owner, owners = file["owner"], None
+        source, destination = file["chain"], file["chains"][0]
+        for chain in (source, destination):
+            name, connecting = str(chain["chain_id"]), DevelopmentChain.connect(chain["rpc_url"])
+            self.chains[name], self.values[name] = (
+                await self.stack.enter_async_context(connecting),
+                {"CHAIN": name},
+            )
+        self.values[""] |= {
+            "RPC_URL": source["rpc_url"],
+            "DESTINATION": f"{destination['chain_id']}={destination['rpc_url']}",
+        }
+        for role in set(HEADINGS.values()) - {"owner"}:
+            folders = sorted(path for path in self.folder.glob(f"{role}*") if path.is_dir())
+            self.terminals[role] = [Terminal(path.name, self.folder.parent) for path in folders]
+        for role in ("operator", "aggregator"):
+            for terminal in self.terminals[role]:
+                terminal.variables[role.upper()] = terminal.name
         if self.has_safe:
-            (self.folder / "owner.key").unlink()
-            for chain_id, chain in self.chains.items():
-                safe = self.safes[chain_id] = await RealSafe.deploy(chain, owners)
-                owner, owners = str(safe.address), safe.owners
-            self.values[""]["SIGN"] = f"--safe={owner}"
-        bus = {"url": file["bus"]["url"].replace("4222", self._replacements["4222"])}
-        self.edit("avs.yaml", {"owner": owner, "creators": [owner], "bus": bus})
-        self.values[""] |= {"OWNER": owner, "RPC_URL": file["chain"]["rpc_url"]}
+            owner_safe = await self._use_safe(owner, "owner.key")
+            author_safe = await self._use_safe(self.terminals["author"][0], "author/account.key")
+            self.edit("avs.yaml", {"owner": owner_safe, "creators": [author_safe]})
+        for name, chain in self.chains.items():
+            self._first_blocks[name] = int(await chain.request("eth_blockNumber"), 16) + 1
+
+    async def _use_safe(self, terminal: Terminal, key_file: str) -> str:
+        (self.folder / key_file).unlink()
+        signers = None
+        for chain_id, chain in self.chains.items():
+            safe = terminal.safes[chain_id] = await RealSafe.deploy(chain, signers)
+            signers = safe.owners
+        terminal.variables["SIGN"] = f"--safe={safe.address}"
+        return str(safe.address)
+
+    async def _stop_counting(self) -> None:
+        self._is_counting = False
+        for name, chain in self.chains.items():
+            transporter = (await chain.request("eth_accounts"))[0].lower()
+            blocks = range(self._first_blocks[name], int(await chain.request("eth_blockNumber"), 16) + 1)
+            receipts = [await chain.request("eth_getBlockReceipts", hex(block)) for block in blocks]
+            self.counts.gas[name] = sum(
+                int(receipt["gasUsed"], 16)
+                for of_block in receipts
+                for receipt in of_block or ()
+                if receipt["from"].lower() != transporter
+            )
+        sys.stdout.write(
+            f"To the first paid feed value: {len(self.counts.commands)} commands, {len(self.counts.rounds)} signing "
+            f"rounds, {self.counts.safe_transactions} Safe transactions, and gas by chain {self.counts.gas}.\n"
+        )

@@ -7,13 +7,33 @@ from pathlib import Path
 
 import pytest
 from effort import PATIENCE
-from launch_guide import CHAINS, OPERATORS, Reader
+from launch_guide import Reader
 
 
 def ether(said: str, label: str = "") -> Decimal:
     found = re.search(rf"{label} +([\d.]+) ETH", said)
     assert found, said
     return Decimal(found[1])
+
+
+def assert_parties_share_no_files(reader: Reader) -> None:
+    for role in reader.terminals.keys() - {"owner"}:
+        for terminal in reader.terminals[role]:
+            home = reader.folder / terminal.name
+            texts = [file.read_text() for file in (home / role).glob("*.yaml")]
+            assert texts, terminal.name
+            texts += [line for party, line, _ in reader.said if party == terminal.name]
+            named = " ".join([*texts, *terminal.variables.values()]).replace("../invitation.yaml", "")
+            assert "../" not in named
+            assert str(reader.folder) not in named.replace(f"{home}/", "")
+
+
+def assert_counts(reader: Reader) -> None:
+    counts = reader.counts
+    infrastructure = counts.commands[: counts.commands.index("hourglass new ticker --template blank")]
+    assert len(infrastructure) == 7, infrastructure
+    assert len([line for line in counts.rounds if line in infrastructure]) == reader.has_safe
+    assert all(counts.gas[chain] > 0 for chain in reader.chains)
 
 
 @pytest.mark.timeout(300 * PATIENCE)
@@ -25,18 +45,23 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
         reader = Reader(tmp_path / "launch", stack, has_safe=owner == "safe")
         await reader.follow()
 
-    for chain in CHAINS:
+    for chain in reader.chains:
         feed = reader.output_of(f"hourglass consumer {reader.values[chain]['FEED']} --chain {chain}")
         assert re.search(r"answer +5001\.00", feed)
         assert re.search(r"guard state +running", feed)
         deposit = reader.output_of("hourglass gas show", f"--chain {chain}")
         assert Decimal("0.49") < ether(deposit, "balance") < Decimal("0.5")
-    for account in (
-        *(f"--network {operator}/agent.yaml" for operator in OPERATORS),
-        "--network aggregator.yaml",
-        reader.values[""]["SIGN"],
-    ):
-        assert ether(reader.output_of(f"hourglass fees withdraw {account}")) > 0
+    operators, aggregators = (
+        [one.name for one in reader.terminals[role]] for role in ("operator", "aggregator")
+    )
+    assert (len(operators), len(aggregators)) == (5, 2)
+    for party in (*operators, "owner"):
+        assert ether(reader.output_of("hourglass fees withdraw", party=party)) > 0
+    # Only the aggregator that led a settlement has credit.
+    withdrawn = "".join(reader.output_of("hourglass fees withdraw", party=party) for party in aggregators)
+    assert any(map(Decimal, re.findall(r"([\d.]+) ETH", withdrawn)))
+    assert_parties_share_no_files(reader)
+    assert_counts(reader)
     failed = set(
         re.findall(r"^(?:fails|unknown) +(\w+)", reader.output_of("hourglass avs check"), re.MULTILINE)
     )
@@ -45,6 +70,6 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
     checked = " ".join(reader.output_of("hourglass avs check").split())
     assert re.search(r"quorum (16\.6675|33\.335|50\.0025|66\.67|83\.3375) ether", checked)
     assert "50% of it is slashed if anyone proves" in reader.output_of("hourglass evidence slashes")
-    for operator in OPERATORS:
-        assert reader.settings(f"{operator}/agent.yaml")["committed_to_judge"]
+    for operator in operators:
+        assert reader.settings(f"{operator}/operator/agent.yaml")["committed_to_judge"]
     assert (reader.folder / "owner.key").exists() == (owner == "key")

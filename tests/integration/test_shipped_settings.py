@@ -259,7 +259,7 @@ async def launch_guide_feed(service: Service) -> Feed:
     await service.command("workflow register workflow.py")
     values = {
         "AVS": service.anvil.accounts[3].address,
-        "OWNER": service.world.admin.address,
+        "AUTHOR": service.world.admin.address,
         "CHAIN": service.anvil.chain_id,
         "SIGN": "",
     }
