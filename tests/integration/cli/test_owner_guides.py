@@ -3,7 +3,6 @@
 import asyncio
 import json
 import shlex
-import shutil
 from pathlib import Path
 from string import Template
 from typing import Any
@@ -49,12 +48,13 @@ async def test_an_owner_follows_the_guides_after_the_launch(
         launch.edit(chains=[], fees=None, owner=str(safe.address), creators=[str(safe.address)])
         await join(launch, "operator-1", Address.parse((await launch.settle(safe))["avs"]))
         await launch.rehearsal.transport_tables()
-        shutil.copy(tmp_path / "guardian.key", tmp_path / "guardian.json")
+        (tmp_path / "guardian.json").touch(mode=0o600)
+        (tmp_path / "guardian.json").write_text(launch.account("guardian").secret.hex())
         values = {"SAFE": str(safe.address), "ACCOUNT": launch.address("operator-2")}
         own = {
             "/etc/": f"{tmp_path}/etc/",
             "/srv/": f"{tmp_path}/srv/",
-            "0x…": launch.address("aggregator"),
+            "0x…": launch.settings()["aggregators"][0],
             "1a642f0e3c3af545e7acbd38b07251b3990914f1": launch.account("operator-1").address.hex(),
             " --password-file guardian.password": "",
         }
