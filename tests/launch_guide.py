@@ -44,12 +44,11 @@ PRINTED = {
     "AVS": r"^ *avs +(0x\w+)",
     "AUTHOR": r"^ *account +(0x\w+)",
     "BUS_KEYS": r"((?:agent|aggregator|author)-\w+=U\w+)",
-    "DIGEST": r"(0x[0-9a-f]{64})",
-    "POLICY": r"^ *policy +(0x\w+)",
-    "FEED": r"^ *feed +(0x\w+)",
-    "EXECUTION": r"^ *execution +(0x\w+)",
+    "DIGEST": r"^ *digest +(0x[0-9a-f]{64})",
+    "FEED": r"^ *feed Price on chain $CHAIN +(0x\w+)",
+    "EXECUTION": r"^ *started +(0x\w+)",
 }
-"""The place in a command's output of each value that the guide names."""
+"""The place in a command's output of each value that the guide names. With $CHAIN, each chain has its own."""
 READY = {
     "hourglass avs rehearse": "The chains are running",
     "hourglass": "ready",
@@ -59,7 +58,7 @@ REPEATED: dict[str, Callable[[str], object]] = {
     "hourglass avs join ../invitation.yaml --key": lambda said: (
         re.findall(r"Waiting for ([\w ]+):", said) == ["bus credentials"]
     ),
-    "hourglass release publish $SIGN": lambda said: "ticker version 1" in said,
+    "hourglass release publish --yes $SIGN": lambda said: "ticker version 1" in said,
     "hourglass consumer": lambda said: re.search(r"5,?001\.00|500,?100", said),
     "hourglass fees ticks": lambda said: said.count("0x") >= 5,
 }
@@ -100,7 +99,9 @@ class Counts:
     """The work from empty chains to the first paid feed value."""
 
     commands: list[str] = field(default_factory=list)
-    """Every program that the owner or the author ran, including repeats. `cd` and `export` start none."""
+    """Every program that the owner or the author ran. `cd` and `export` start none, and a command that is repeated
+    while it waits for the operators counts once.
+    """
     rounds: list[str] = field(default_factory=list)
     """The commands after which the launch waited for a Safe. One command's batches on all chains are one round."""
     safe_transactions: int = 0
@@ -203,10 +204,14 @@ class Reader:
                 while not _lookup(REPEATED, line, lambda _: True)(said := await self.run(terminal, words)):
                     await asyncio.sleep(1)
             for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
-                found = re.search(PRINTED[name], said, re.MULTILINE)
-                assert found, f"{line}\n{said}"
-                earlier = f"{self.values[''].get(name, '')} --public-key " if name == "BUS_KEYS" else ""
-                self.values[chain][name] = earlier + found[1]
+                self._note_printed(name, line, said)
+
+    def _note_printed(self, name: str, line: str, said: str) -> None:
+        for chain in self.chains if "$CHAIN" in PRINTED[name] else ("",):
+            found = re.search(PRINTED[name].replace("$CHAIN", chain), said, re.MULTILINE)
+            assert found, f"{line}\n{said}"
+            earlier = f"{self.values[''].get(name, '')} --public-key " if name == "BUS_KEYS" else ""
+            self.values[chain][name] = earlier + found[1]
 
     async def run(self, terminal: Terminal, words: list[str]) -> str:
         """Run a command to its end, let the party's Safe execute the batches that it wrote, and return its output."""
@@ -229,7 +234,7 @@ class Reader:
 
     def record(self, terminal: Terminal, line: str, said: str) -> None:
         self.said.append((terminal.name, line, said))
-        if terminal.name in COUNTED and self._is_counting:
+        if terminal.name in COUNTED and self._is_counting and self.counts.commands[-1:] != [line]:
             self.counts.commands.append(line)
         sys.stdout.write(f"{terminal.name}$ {line}\n{said}\n")
         sys.stdout.flush()

@@ -33,6 +33,10 @@ def assert_counts(reader: Reader) -> None:
     infrastructure = counts.commands[: counts.commands.index("hourglass new ticker --template blank")]
     assert len(infrastructure) == 7, infrastructure
     assert len([line for line in counts.rounds if line in infrastructure]) == reader.has_safe
+    assert len(counts.commands) == 10, counts.commands
+    assert len(counts.rounds) == 3 * reader.has_safe, counts.rounds
+    # The announcement needs only the source chain.
+    assert counts.safe_transactions == 5 * reader.has_safe
     assert all(counts.gas[chain] > 0 for chain in reader.chains)
 
 

@@ -6,14 +6,12 @@ tests sign in place of the operators.
 
 import asyncio
 import json
-import re
 import shlex
 import sys
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field, replace
 from importlib import resources
 from pathlib import Path
-from string import Template
 from typing import Any
 
 import pytest
@@ -255,20 +253,15 @@ async def template_keyed_feed(service: Service) -> Feed:
 
 async def launch_guide_feed(service: Service) -> Feed:
     await service.world.republish(MAIN_SET_ID, [(weight * ETHER,) for weight in WEIGHTS], 0)
+    write_project(service.folder, "blank")
     (service.folder / "workflow.py").write_text(blocks(LAUNCH_GUIDE, "python")[0], "utf-8")
-    await service.command("workflow register workflow.py")
-    values = {
-        "AVS": service.anvil.accounts[3].address,
-        "AUTHOR": service.world.admin.address,
-        "CHAIN": service.anvil.chain_id,
-        "SIGN": "",
-    }
-    for line in re.findall(
-        r"^hourglass ((?:deploy|gas) .*\$SIGN)", (ROOT / LAUNCH_GUIDE).read_text("utf-8"), re.MULTILINE
-    ):
-        printed = await service.command(Template(line).substitute(values))
-        values = {name.upper(): printed[name] for name in ("policy", "feed") if name in printed} | values
-    feed, policy = (Address.parse(values[name]) for name in ("FEED", "POLICY"))
+    file, guide = service.folder / "hourglass.yaml", (ROOT / LAUNCH_GUIDE).read_text("utf-8")
+    declared = guide.partition('title="Part of hourglass.yaml"\n')[2].partition("```")[0]
+    file.write_text(file.read_text("utf-8").replace(NAME, "ticker") + declared, "utf-8")
+    # No agent runs, so nothing requests the mirror.
+    mirror = service.anvil.rpc_url.replace("http", "https")
+    (published,) = (await service.command(f"release publish --yes --force --mirror {mirror}"))["feeds"]
+    feed, policy = (Address.parse(published[name]) for name in ("feed", "policy"))
     deposits = compute_create2_address(load_contract("GasDeposits").bytecode)
     service.contracts |= {feed: "GuardedStreamFeed", policy: "TrustPolicy", deposits: "GasDeposits"}
     return Feed(service, feed, "ticker")

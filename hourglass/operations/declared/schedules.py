@@ -46,6 +46,10 @@ def _describe(limits: SpendingLimits) -> str:
     return describe_limits(limits.per_day_wei, limits.max_gas_price_wei)
 
 
+def _describe_payload(payload: bytes) -> str:
+    return f"the payload 0x{payload.hex()}" if payload else "an empty payload"
+
+
 def _plan_limits(
     plan: Plan, payer: Payer, label: str, account: Address, current: SpendingLimits, budget: Budget
 ) -> None:
@@ -149,7 +153,8 @@ class SchedulePlanner:
         elif await self._review(existing):
             plan.steps.append(Step(chain_id, f"Trust the schedule {address} to start {name}.", create))
         if timed is not None and await self._needs_first_start(timed, existing):
-            text = f"Start the stream of {name} with the payload {timed.payload!r}, once. Its schedule pays the fee."
+            payload = _describe_payload(timed.payload)
+            text = f"Start the stream of {name} with {payload}, once. Its schedule pays the fee."
             plan.steps.append(Step(chain_id, text, start))
 
     async def _review(self, overview: ScheduleOverview) -> bool:
@@ -208,7 +213,9 @@ class SchedulePlanner:
 def _single_rules(starts: WorkflowStartRules) -> Iterator[tuple[str, WorkflowStartRules]]:
     """Yield each distinct rule with its description."""
     for timed in dict.fromkeys(starts.times):
-        label = f"every {timed.when}, payload {timed.payload!r}, overlap {timed.overlap.name.lower()}"
+        label = (
+            f"every {timed.when}, {_describe_payload(timed.payload)}, overlap {timed.overlap.name.lower()}"
+        )
         yield label, WorkflowStartRules((timed,))
     for event in dict.fromkeys(starts.events):
         yield f"for events of {event.emitter}", WorkflowStartRules((), (event,))

@@ -47,7 +47,7 @@ release:
 # funding:
 #   gas: {deposit: 0.5 ether, per_day: 0.05 ether, interval_s: 12} # reimburses the updates of Feed
 #   renewals: {deposit: 0.5 ether} # restarts the stream if a chain rejects its operator table
-#   schedules: {deposit: 2 ether} # pays for the executions
+#   schedules: {deposit: 2 ether, per_day: 0.5 ether} # pays for the executions
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release
