@@ -87,8 +87,9 @@ class JoinRun:
                 joining, config, self.safe or account, NetworkConfig(chain=stake)
             )
             allocated = await joining.describe_allocations()
+            has_departed = any(wait.subject == "deallocation delay" for wait in waits)
             waits += await await_with_progress(
-                "Checking the tables and the bus", self._waits(joining, source, config)
+                "Checking the tables and the bus", self._waits(joining, source, config, has_departed)
             )
         seed_file = config.bus.nkey_seed_file
         return {
@@ -179,11 +180,15 @@ class JoinRun:
                 break
         return waits + [Wait("transaction", f"Still to do: {step.description}.") for step in calls]
 
-    async def _waits(self, joining: Joining, source: EvmChain, config: AgentConfig) -> list[Wait]:
+    async def _waits(
+        self, joining: Joining, source: EvmChain, config: AgentConfig, has_departed: bool
+    ) -> list[Wait]:
         keys = [OperatorSetId(joining.core.avs, entry.id) for entry in self.sets]
         joined = [
             key for key in keys if await joining.core.read("isMemberOfOperatorSet", joining.operator, key)
         ]
+        if has_departed and not joined:
+            return []  # the bus admits no operator that has left
         waits = [wait async for wait in _await_tables(source, joining.operator, joined)]
         invited = self.home.invitation.bus
         if "url" not in config.bus.model_fields_set:

@@ -140,7 +140,7 @@ async def test_only_a_choice_makes_stake_slashable(launch: Launch) -> None:
     await launch.send(
         launch.account("operator-1"), MANAGER, launch.rehearsal.addresses.allocation_manager, *leaving
     )
-    assert "deallocation delay" in waits(await join(launch))
+    assert waits(await join(launch)) == {"deallocation delay"}
     await launch.source.request("anvil_mine", 51)
     assert (await join(launch))["sent"] == []
     (sent,) = (await join(launch, "--allocate", "50%"))["sent"]
