@@ -147,7 +147,13 @@ class ContractCalls:
 
         Raises ChainError(CONTRACT_MISSING) if it does not match the ABI.
         """
-        data = await self.call(to, contract.encode_call(function, *arguments))
+        try:
+            data = await self.call(to, contract.encode_call(function, *arguments))
+        except RevertedError as error:
+            # Without a known error, nothing else shows which contract failed.
+            if error.error_name == UNNAMED_ERROR:
+                error.detail = f"{to} reverted on {function}: {error.detail}"
+            raise
         try:
             return contract.decode_result(function, data)
         except ValueError as error:

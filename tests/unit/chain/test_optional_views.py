@@ -66,6 +66,11 @@ async def test_a_revert_or_other_return_data_gives_none(response: object) -> Non
     assert await chain_with(lambda _: response).view_or_none(VIEWS, AT, "single") is None
 
 
+async def test_a_required_view_that_reverts_names_its_contract_and_function() -> None:
+    with pytest.raises(RevertedError, match=f"{AT} reverted on single"):
+        await chain_with(lambda _: REVERT).view(VIEWS, AT, "single")
+
+
 @pytest.mark.parametrize("read", [identify_consumer, read_currency, read_guard, Timelock.find])
 async def test_an_endpoint_failure_raises(read: Any) -> None:
     for failure in ENDPOINT_FAILURES:
