@@ -1053,8 +1053,8 @@ class Reason(Enum):
     )
     FEE_NOT_MET = (
         "fee_not_met", Fault.USER,
-        "The call does not pay the exact fee.",
-        "The fee vault's price has changed, or ether was sent although there is no fee vault.",
+        "The fee cannot be paid as offered.",
+        "The price has changed or exceeds the payer's limit, or ether was sent although there is no fee vault.",
         "Query the current price, and pay exactly that amount.",
     )
     TRIGGER_DATA_INVALID = (

@@ -23,9 +23,11 @@ async def check_fee_limit(chain: EvmChain, price: Price, max_fee: str | None) ->
     currency = await read_currency(chain, price.token)
     formatted_price = currency.format_amount(price.amount)
     if max_fee is not None and price.amount > currency.parse_amount(max_fee, "The limit of the fee"):
-        raise ConfigError(
+        error = ConfigError(
             Reason.FEE_NOT_MET, f"The fee is {formatted_price}, which exceeds the limit of {max_fee}."
         )
+        error.advice = "To pay this fee, raise the limit: --max-fee, or `max_fee` in Python."
+        raise error
     return formatted_price
 
 

@@ -82,6 +82,7 @@ async def test_a_fee_above_the_limit_is_refused_before_anything_is_approved(
     with pytest.raises(ConfigError) as caught:
         await register(Payer(network_of(vault.chain), vault.chain, sender), TWO_PHASES, max_fee="0.002")
     assert caught.value.reason is Reason.FEE_NOT_MET
+    assert "--max-fee" in caught.value.advice
     assert await vault.chain.next_nonce(world.admin.address) == nonce
 
 
