@@ -26,7 +26,7 @@ from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.aggregator_order import submission_order
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ExecutionId
 
 ONCE = """
 from hourglass import median
@@ -124,10 +124,9 @@ async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(
 
             execution = (await command("workflow", "execute", "ticker", "--no-wait"))["execution"]
             await until_both_feeds_advance()
-            workflow = await home.latest_workflow(creator.address, "ticker")
-            assert workflow is not None
             nodes = {node.account.address: node for node in network.aggregators}
-            leader, backup = map(nodes.__getitem__, submission_order(list(nodes), workflow.workflow_id, 0))
+            order = submission_order(list(nodes), ExecutionId(bytes.fromhex(execution[2:])), 0)
+            leader, backup = map(nodes.__getitem__, order)
             await leader.process.kill()
             await until_both_feeds_advance()
             await until_both_feeds_advance()

@@ -109,9 +109,22 @@ class TrackedFeed:
     """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
     previous_until: float = float("-inf")
     """The time at which `previous` becomes too old to send."""
+    leading: ProvenStreamValue = field(init=False)
+    """The latest value of the newest execution that still ticks. The leader of that execution's phase updates the feed,
+    because its bounty pays for the gas that a deposit does not reimburse.
+    """
+
+    def __post_init__(self) -> None:
+        self.leading = self.value
 
     def advance(self, value: ProvenStreamValue, now: float) -> None:
         """Record the stream's next value."""
+        # The values of overlapping executions alternate, and the leader must not change with each of them.
+        has_stopped = value.time > self.leading.time + max(MAX_VALUE_AGE_S, 2 * value.interval_s)
+        if has_stopped or value.proof.execution_number >= self.leading.proof.execution_number:
+            if value.execution_id != self.leading.execution_id:
+                self.progress.turn = None
+            self.leading = value
         old, new = self.value.proof.tree, value.proof.tree
         has_other_keys = old is not None and new is not None and old.keys.ids != new.keys.ids
         self.previous = self.value if has_other_keys and self.value.table == value.table else None
@@ -309,8 +322,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         return tracked.value.creator
 
     def earliest_start_time(self, tracked: TrackedFeed) -> float:
-        """Return the time at which this node may update the feed, following the workflow's leader rotation."""
-        return self.turns.turn_starts_at(tracked.progress, ExecutionId(tracked.key[0]), tracked.key[1])
+        """Return the time at which this node may update the feed, following the stream phase's leader rotation."""
+        return self.turns.turn_starts_at(tracked.progress, tracked.leading.execution_id, tracked.key[1])
 
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
@@ -346,7 +359,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         Every aggregator starts with the oldest due key. Changes of other keys may come from readers, so they must not
         keep a backup from taking over. Neither must a key that was not read before, whose price only seems new.
         """
-        if not self.turns.predecessors(ExecutionId(tracked.key[0]), tracked.key[1]):
+        if not self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]):
             return True
         if before is None or tracked.stored is None:
             return False

@@ -32,7 +32,7 @@ from hourglass.workflow.streams import StreamFormat, StreamValue
 
 CREATOR, FEED = Address(b"\1" * 20), Address(b"\3" * 20)
 STREAM = (b"\x0f" * 32, 0, keccak(b""))
-ORDER = submission_order([one.address for one in samples.AGGREGATORS], *STREAM[:2])
+ORDER = submission_order([one.address for one in samples.AGGREGATORS], samples.EXECUTION, STREAM[1])
 NAMES = {key_id(name): name for name in "abcdefgz"}
 RULE = moved_by("1%", or_older_than="100s", keys=list("abcdefg"))
 CALM = dict.fromkeys(NAMES.values(), 1_000)

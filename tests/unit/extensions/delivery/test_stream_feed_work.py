@@ -36,7 +36,7 @@ from hourglass.workflow.streams import StreamFormat, StreamValue
 
 CREATOR, STRANGER, FEED = (Address(bytes([n]) * 20) for n in (1, 2, 3))
 KEY = (b"\x0f" * 32, 0, keccak(b""))
-ORDER = submission_order([one.address for one in samples.AGGREGATORS], *KEY[:2])
+ORDER = submission_order([one.address for one in samples.AGGREGATORS], samples.EXECUTION, KEY[1])
 RULE = moved_by("0.5%", or_older_than="100s")
 
 
@@ -150,6 +150,28 @@ def test_the_feed_gets_the_first_price_one_that_has_moved_and_one_when_its_own_i
     play(scene, lambda: scene.stream(*[100_000] * 9, 100_499, *[100_500] * 120))
     assert scene.updates == [(0, 1), (0, 11), (0, 111)]
     assert scene.told["state"] == "up to date"
+
+
+def test_the_leader_of_the_newest_running_execution_updates_the_feed() -> None:
+    """That aggregator also submits the stream's result, whose bounty pays for the gas that is not reimbursed."""
+    scene, listed = Scene(), list(ORDER)
+    executions = [ExecutionId(number.to_bytes(32)) for number in range(1, 20)]
+    older, newer = (
+        next(found for found in executions if submission_order(listed, found, KEY[1])[0] == leader)
+        for leader in ORDER[:2]
+    )
+
+    async def tick(*running: ExecutionId) -> None:
+        for execution in running:
+            scene.second += 1
+            signed = StreamValue(scene.second, scene.second, (100 + scene.second).to_bytes(32))
+            proof = StreamProof(1, 1 + (execution == newer), CREATOR, 1, scene.second, 0, signed, b"")
+            for work in scene.works:
+                work.on_value_certified(KEY, ProvenStreamValue(execution, "price", proof, CREATOR, 1, RULE))
+            await asyncio.sleep(1)
+
+    play(scene, lambda: tick(older, older, newer, older, newer, *[older] * 62))
+    assert [turn for turn, _ in scene.updates] == [0] * 2 + [1] * 63 + [0] * 2
 
 
 @pytest.mark.parametrize("interval_s", [None, 60])
