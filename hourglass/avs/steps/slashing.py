@@ -20,6 +20,11 @@ async def configure_slasher(deployment: AvsDeployment) -> Findings:
         return
     if (judge := site.creations.get("judge")) and judge.is_deferred:
         yield Change(site.chain_id, *describe_creation("judge", judge), site.timelock, judge.address)
+    if site is not deployment.source:
+        text = (
+            "The state machine is on another chain, so there is no judge, and double-signing is not slashed."
+        )
+        yield Note(site.chain_id, text)
     for entry in deployment.config.operator_sets:
         description = (
             f"slash {slashing.penalty / 100:g}% per offence in operator set {entry.id}, "

@@ -326,6 +326,8 @@ async def test_an_arbiter_slashes_for_a_state_machine_on_another_chain(launch: L
     launch.edit(**chains, chains=[], fees=None, slashing=settings["slashing"] | {"arbiter": None})
     with pytest.raises(ConfigError, match="only if the state machine is on the stake chain"):
         await launch.plan()
+    launch.edit(slashing=settings["slashing"])
+    assert "there is no judge" in str(await launch.plan())
     async with start_drill(launch, {}, slashing=settings["slashing"]) as drill:
         assert "judge" not in drill.contracts
         submission = await drill.submit_result(*await drill.start(workflow("immediate")))
