@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.networks import CHAIN_IDS
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile
 from hourglass.cli.common.arguments import parse_address_argument
@@ -26,7 +27,7 @@ timelock_delay_s: {delay}
 key:
   file: {key} # pays for the deployments, and receives no role
 
-chain: # the state machine's chain
+chain: # the state machine's chain; `fees` and the slashing of double-signing need Ethereum here, or Sepolia
 {source}
 chains: # destination chains
   - operator_set: 1
@@ -51,12 +52,7 @@ slashing: # double-signing is slashed; a change replaces the slasher, which take
   {arbiter} # a Safe that may rule that a result was false; without one, a false result costs nothing
 
 fees:
-  phase_fee: 0.01 ether
-  submitter_bounty: 0.0001 ether
-  protocol_bps: 1000
-  stream_fee_per_tick: 0.00000099 ether
-  stream_fee_per_second: 0.00000001 ether
-  stream_gas_allowance: 0.002 ether
+{fees}
 
 bus:
   url: {bus}
@@ -123,6 +119,7 @@ class Draft:
             delay=self.delay,
             arbiter=f'arbiter: "{self.arbiter}"' if self.arbiter else '# arbiter: "0x..."',
             veto_window=self.veto_window,
+            fees=block(DEFAULT_FEES, "  "),
             bus=self.bus,
             bus_folder=f"folder: {json.dumps(self.bus_folder)}" if self.bus_folder else "# folder: bus",
         )

@@ -317,6 +317,9 @@ def gas(
             file_okay=False,
         ),
     ] = None,
+    gas_price: Annotated[
+        float, typer.Option(min=0.01, max=20, help="The gas price in the templates' months, in gwei.")
+    ] = 0.5,
     output: Output = Format.table,
 ) -> None:
     """Measure the gas and new storage slots that the main transactions use, on a local chain.
@@ -325,22 +328,24 @@ def gas(
 
     Unless --contracts is given, also sends 30 days of transactions for each template that watches off-chain: starts,
     results, deliveries, settlements, refunds and five operators' claims. One day's feed updates count 30 times. The
-    gas after the Amsterdam fork is calculated from the number of new storage slots.
+    gas after the Amsterdam fork is calculated from the number of new storage slots. The last table shows what each
+    party has gained or paid after the month, under the fees that `hourglass avs init` writes.
     """
     rows = _run_benchmark(
         "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)
     )
     months = []
     if contracts is None:
-        months = _run_benchmark(
-            "Playing a month of each template", _import_benchmark("monthly_gas").measure()
-        )
+        playing = _import_benchmark("monthly_gas").measure(round(gas_price * 10**9))
+        months = _run_benchmark("Playing a month of each template", playing)
     if output is Format.json:
         print_rows(output, "Gas", rows + months)
     else:
         print_rows(output, "Gas", rows)
         if months:
+            balances = [{"template": month.pop("template"), **month.pop("balances")} for month in months]
             print_rows(output, "Gas per month", months)
+            print_rows(output, f"Ether after a month at {gas_price:g} gwei", balances)
 
 
 @app.command()

@@ -4,16 +4,17 @@ The workflow, its handlers, the contracts and the schedule are those of a new pr
 ticks would take a month: the benchmark signs only the ticks that reach the chain.
 """
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from hourglass.avs.config import FeesConfig
+from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.digests import phase_message_hash
@@ -30,8 +31,8 @@ from hourglass.chain.fees import gas_deposits
 from hourglass.chain.fees.streams import StreamId, StreamMeter
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Block, PhaseView
-from hourglass.chain.transactions.measured_gas import GasCost
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
 from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
@@ -49,7 +50,7 @@ from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowSta
 from hourglass.project.workflow_files import load_file, load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import KEYS, SET, WEIGHTS
-from hourglass.testing.deployment import LOCAL_FEES, OperatorRegistration, deploy_local
+from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.handlers import context_for
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.authored_phase import Phase
@@ -63,8 +64,11 @@ from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.streams import StreamFormat, StreamValue
 from hourglass.workflow.value_codecs import INT
 
-FEES = FeesConfig(**LOCAL_FEES.model_dump(exclude={"stream_period_s", "stream_window_s"}))
-"""The prices of `hourglass dev --fees`, with the default settlement period and window."""
+PROTOCOL_RECIPIENT = Address(b"\x7e" * 20)
+FEES = FeesConfig.model_validate(DEFAULT_FEES | {"protocol_recipient": str(PROTOCOL_RECIPIENT)})
+GWEI = 10**9
+BASE_FEE_PERCENT = 95
+"""The base fee's part of the gas price. The rest is the tip."""
 DEPOSIT_WEI, MAX_GAS_PRICE_WEI = 100 * ETHER, 10**12
 MAX_UPDATE_GAS, MIN_UPDATE_INTERVAL_S = 1_000_000, 12
 PRICE, PRICE_STEP = 2_500 * 10**8, 15 * 10**8
@@ -82,6 +86,17 @@ class Step(Enum):
     REFUND = auto()
     CLAIM = auto()
     """An operator's claim or withdrawal."""
+    WITHDRAWAL = auto()
+    """The aggregator's withdrawal of its credit."""
+
+
+class Sent(NamedTuple):
+    """A mined transaction."""
+
+    gas: int
+    new_slots: int
+    net_wei: int
+    """The change in the sender's ether and credit: what it was paid, less its gas."""
 
 
 @dataclass(slots=True)
@@ -98,9 +113,11 @@ class TemplateService:
     deliveries: EvmDeliveries
     vault: FeeVault
     meter: StreamMeter
+    gas_price_wei: int
     aggregator: TransactionSender
+    """Sends the transactions of all aggregators. A second one is listed, because that makes calls more expensive."""
     operators: Sequence[Payer]
-    sent: dict[Step, list[GasCost]] = field(default_factory=lambda: {step: [] for step in Step})
+    sent: dict[Step, list[Sent]] = field(default_factory=lambda: {step: [] for step in Step})
     ended: list["Execution"] = field(default_factory=list)
 
     @property
@@ -115,12 +132,30 @@ class TemplateService:
 
     async def send(self, step: Step, call: Call) -> Receipt:
         """Send a transaction as the aggregator, and record its cost."""
-        receipt = await self.aggregator.send(call)
-        await self._record(step, receipt)
+        (receipt,) = await self._record(step, self.aggregator, partial(_send_one, self.aggregator, call))
         return receipt
 
-    async def _record(self, step: Step, receipt: Receipt) -> None:
-        self.sent[step].append(GasCost(receipt.gas_used, await read_new_slots(self.chain, receipt)))
+    async def _record(
+        self, step: Step, sender: TransactionSender, send: Callable[[], Awaitable[Sequence[Receipt]]]
+    ) -> Sequence[Receipt]:
+        """Send transactions at the service's gas price, and record them as one."""
+        await _set_base_fee(self.anvil, self.gas_price_wei)
+        before = await self.funds_of(sender.account.address)
+        receipts = await send()
+        slots = sum([await read_new_slots(self.chain, receipt) for receipt in receipts])
+        net_wei = await self.funds_of(sender.account.address) - before
+        self.sent[step].append(Sent(sum(receipt.gas_used for receipt in receipts), slots, net_wei))
+        return receipts
+
+    async def funds_of(self, account: Address) -> int:
+        """Return an account's ether and its credit in the fee vault, in wei."""
+        return await self.chain.balance(account) + await self.vault.credit(None, account)
+
+    async def authors_funds(self) -> int:
+        """Return the wei of the creator, its schedule and its gas deposit."""
+        creator = self.registered.creator
+        deposit = await (await gas_deposits.GasDeposits.of_sponsor(self.chain, creator)).account(creator)
+        return await self.funds_of(creator) + await self.funds_of(self.schedule) + deposit.balance
 
     async def advance_to(self, time: int) -> None:
         """Mine a block at this time, unless the chain has passed it."""
@@ -151,14 +186,23 @@ class TemplateService:
             await self.send(Step.REFUND, self.meter.build_close_call(self.ended[-1].id))
 
     async def pay_out(self) -> None:
-        """Refund the last deposit. Then let each operator claim and withdraw everything that it has earned."""
+        """Refund the last deposit. Then let the aggregator and the operators collect what they have earned."""
         await self.anvil.increase_time(FEES.stream_window_s)
         await self.refund_previous()
+        withdrawal = self.vault.build_withdraw_call(None, None)
+        await self.send(Step.WITHDRAWAL, withdrawal)
         for operator in self.operators:
             owed = [call for execution in self.ended for call in execution.build_claims(operator.address)]
-            receipts = await batches.send_claims(operator, owed)
-            for receipt in (*receipts, await operator.send(self.vault.build_withdraw_call(None, None))):
-                await self._record(Step.CLAIM, receipt)
+            await self._record(Step.CLAIM, operator.sender, partial(batches.send_claims, operator, owed))
+            await self._record(Step.CLAIM, operator.sender, partial(_send_one, operator.sender, withdrawal))
+
+
+async def _send_one(sender: TransactionSender, call: Call) -> list[Receipt]:
+    return [await sender.send(call)]
+
+
+async def _set_base_fee(anvil: Anvil, gas_price_wei: int) -> None:
+    await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(gas_price_wei * BASE_FEE_PERCENT // 100))
 
 
 @dataclass(slots=True)
@@ -257,7 +301,10 @@ class Execution:
         assert view is not None
         certificate = self._certify(phase, view, result)
         await self.service.send(step, SubmitPhaseResult(self.id, phase, ROUND_0, result, certificate))
-        self.completed.append(phase)
+        # Expensive gas can leave the operators nothing to claim.
+        pool = await self.service.vault.reward_pool(self.id, phase)
+        if pool is not None and pool.amount:
+            self.completed.append(phase)
 
     async def _settle(self, first: int, last: Tick, value: bytes) -> None:
         signed = self._tick_value(last, value).encode()
@@ -308,16 +355,22 @@ class _BlockReads:
 
 
 @asynccontextmanager
-async def open_template_service(folder: Path, template: str) -> AsyncIterator[TemplateService]:
-    """Create a project in `folder`, and set up its contracts, schedule and deposits on a new chain."""
+async def open_template_service(
+    folder: Path, template: str, gas_price_wei: int = GWEI
+) -> AsyncIterator[TemplateService]:
+    """Create a project in `folder`, and set up its contracts, schedule and deposits on a new chain.
+
+    Aggregators and operators pay the given gas price, which must not exceed 20 gwei, because the tip is 1 gwei.
+    """
     write_project(folder, template)
     async with Anvil.start() as anvil:
         aggregator, operators = anvil.accounts[1], anvil.accounts[-len(KEYS) :]
+        aggregators = [aggregator.address, anvil.accounts[3].address]
         registrations = [
             OperatorRegistration(account.address, key, {SET: (weight,)})
             for account, key, weight in zip(operators, KEYS, WEIGHTS, strict=True)
         ]
-        deployed = await deploy_local(anvil, registrations, [aggregator.address], with_fees=FEES)
+        deployed = await deploy_local(anvil, registrations, aggregators, with_fees=FEES)
         config = ChainConfig(**deployed.settings(anvil.rpc_url, anvil.chain_id), poll_interval_s=0.05)
         async with EvmChain.connect(config) as chain:
             creator = ReportingSender.from_config(chain, deployed.admin, config)
@@ -332,6 +385,7 @@ async def open_template_service(folder: Path, template: str) -> AsyncIterator[Te
             meter = await StreamMeter.of_vault(vault)
             assert registered is not None
             assert meter is not None
+            limits = partial(SenderLimits, max_fee_gwei=gas_price_wei / GWEI)
             service = TemplateService(
                 anvil,
                 chain,
@@ -343,14 +397,17 @@ async def open_template_service(folder: Path, template: str) -> AsyncIterator[Te
                 EvmDeliveries(chain, deployed.deliveries),
                 vault,
                 meter,
-                TransactionSender(chain, aggregator),
+                gas_price_wei,
+                TransactionSender(chain, aggregator, spending=limits()),
                 [
-                    Payer(payer.network, chain, ReportingSender.from_config(chain, account, config))
+                    Payer(payer.network, chain, ReportingSender(chain, account, spending=limits()))
                     for account in operators
                 ],
             )
             await payer.deploy(batches.CONTRACT, load_contract(batches.CONTRACT).bytecode)  # once per chain
-            await _reimburse_aggregator(payer, service)
+            await _reimburse_aggregators(payer, service, aggregators)
+            await _set_base_fee(anvil, gas_price_wei)
+            await anvil.mine()
             yield service
 
 
@@ -361,7 +418,7 @@ async def _create_schedule(payer: Payer, workflow: Workflow) -> Address:
     return created.address
 
 
-async def _reimburse_aggregator(payer: Payer, service: TemplateService) -> None:
+async def _reimburse_aggregators(payer: Payer, service: TemplateService, relayers: Sequence[Address]) -> None:
     """Pay for deliveries and feed updates as the guides advise. The reimbursements take gas too."""
     await payer.send(service.vault.build_deposit_call(DEPOSIT_WEI, payer.address))
     await payer.send(service.vault.build_allow_call(service.deliveries.address, DEPOSIT_WEI))
@@ -370,5 +427,5 @@ async def _reimburse_aggregator(payer: Payer, service: TemplateService) -> None:
     await deploy_if_missing(payer.chain, payer.sender, load_contract(gas_deposits.CONTRACT).bytecode)
     build = partial(gas_deposits.build_call, gas_deposits.GAS_DEPOSITS)
     await payer.send(build("deposit", payer.address, value_wei=DEPOSIT_WEI))
-    await payer.send(build("setTerms", DEPOSIT_WEI, MAX_GAS_PRICE_WEI, [service.aggregator.account.address]))
+    await payer.send(build("setTerms", DEPOSIT_WEI, MAX_GAS_PRICE_WEI, relayers))
     await payer.send(build("setTarget", feed.account, MAX_UPDATE_GAS, MIN_UPDATE_INTERVAL_S))

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -43,6 +44,8 @@ from hourglass.workflow.trigger_conditions import ChainEvent
 POLL_S = 0.5
 DEFAULT_DEPOSIT_DAYS = 10
 """The default daily spending limit is the deposit divided by this number."""
+DEFAULT_PAID_STARTS_PER_DAY = 2
+"""The starts that the default daily limit admits at least on a network with fees: a daily one, and `run-now`."""
 DEFAULT_ALARMS_PER_DAY = 8
 """The starts that the default daily limit admits at least, for a workflow with a stream that ends at an alarm.
 
@@ -159,12 +162,16 @@ class ScheduleCreator:
         return ScheduleCreation(tuple(created), renewal_wei)
 
     async def _fit_limits(self, workflow: RegisteredWorkflow, starts: WorkflowStartRules) -> SpendingLimits:
-        """Raise the daily limit, up to the deposit, so that a few alarms do not stop a monitor for the day."""
-        if not starts.times or not any(map(alarm_plan_of, workflow.definition.phases)):
-            return self.limits
+        """Raise the daily limit, up to the deposit, so that fees or a few alarms do not stop a schedule for the day."""
         chain, initiator = self.account.chain, self.account.address
-        start_wei, _ = await estimate_start(chain, workflow, initiator, starts.times[0], self.limits)
-        wanted_wei = min(DEFAULT_ALARMS_PER_DAY * start_wei, self.deposit_wei)
+        is_monitor = starts.times and any(map(alarm_plan_of, workflow.definition.phases))
+        if not is_monitor and await FeeVault.find(chain) is None:
+            return self.limits
+        start_wei, _ = await estimate_start(
+            chain, workflow, initiator, next(iter(starts.times), None), self.limits
+        )
+        count = DEFAULT_ALARMS_PER_DAY if is_monitor else DEFAULT_PAID_STARTS_PER_DAY
+        wanted_wei = min(count * start_wei, self.deposit_wei)
         return replace(self.limits, per_day_wei=max(self.limits.per_day_wei, wanted_wei))
 
     async def _plan_renewal_deposit(

@@ -141,7 +141,7 @@ func (c *chain) signAndSend(a *arguments) (any, error) {
 	}
 	message := a.message(0)
 	unsigned := &types.LegacyTx{
-		Nonce: c.pendingNonce(a.From), GasPrice: big.NewInt(2 * params.GWei), Gas: uint64(estimate.(hexutil.Uint64)) * 5 / 4,
+		Nonce: c.pendingNonce(a.From), GasPrice: new(big.Int).SetUint64(c.baseFee + params.GWei), Gas: uint64(estimate.(hexutil.Uint64)) * 5 / 4,
 		To: a.To, Value: message.Value.ToBig(), Data: message.Data,
 	}
 	for _, secret := range developmentKeys {

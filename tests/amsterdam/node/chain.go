@@ -65,6 +65,8 @@ type chain struct {
 	ahead int64
 	// nextTime is the next block's timestamp, unless 0.
 	nextTime uint64
+	// baseFee is that of all new blocks, however full they are.
+	baseFee uint64
 }
 
 func newChain(config *params.ChainConfig, gasLimit uint64, timestamp int64) (*chain, error) {
@@ -74,6 +76,7 @@ func newChain(config *params.ChainConfig, gasLimit uint64, timestamp int64) (*ch
 	}
 	empty.SetCode(factory, factoryCode, tracing.CodeChangeGenesis)
 	c := &chain{config: config, gasLimit: gasLimit, state: empty, byHash: map[common.Hash]*mined{}, automine: true}
+	c.baseFee = params.InitialBaseFee
 	now := time.Now().Unix()
 	if timestamp != 0 {
 		c.ahead = timestamp - now
@@ -128,7 +131,7 @@ func (c *chain) header(number int64, parent common.Hash, timestamp uint64) *type
 	zero, root := uint64(0), common.Hash{}
 	header := &types.Header{
 		ParentHash: parent, Number: big.NewInt(number), Time: timestamp, GasLimit: c.gasLimit, Difficulty: new(big.Int),
-		BaseFee: big.NewInt(params.InitialBaseFee), UncleHash: types.EmptyUncleHash, TxHash: types.EmptyTxsHash,
+		BaseFee: new(big.Int).SetUint64(c.baseFee), UncleHash: types.EmptyUncleHash, TxHash: types.EmptyTxsHash,
 		ReceiptHash: types.EmptyReceiptsHash, MixDigest: common.Hash{1}, WithdrawalsHash: &root,
 		BlobGasUsed: &zero, ExcessBlobGas: &zero, ParentBeaconRoot: &root, RequestsHash: &root,
 	}

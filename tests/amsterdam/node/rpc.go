@@ -107,7 +107,7 @@ func (c *chain) tell(r *request) (any, error) {
 	case "eth_blockNumber":
 		return hexutil.Uint64(len(c.blocks) - 1), nil
 	case "eth_gasPrice":
-		return hexutil.Uint64(2 * params.GWei), nil
+		return hexutil.Uint64(c.baseFee + params.GWei), nil
 	case "eth_maxPriorityFeePerGas":
 		return hexutil.Uint64(params.GWei), nil
 	case "eth_getBlockByNumber":
@@ -187,6 +187,9 @@ func (c *chain) steer(r *request) (any, error) {
 			return nil, errors.New("the balance is not a hexadecimal number")
 		}
 		c.setBalance(r.address(0), uint256.MustFromBig(wei))
+		return nil, nil
+	case "anvil_setNextBlockBaseFeePerGas":
+		c.baseFee = r.number(0)
 		return nil, nil
 	case "evm_setNextBlockTimestamp":
 		c.nextTime = r.number(0)

@@ -6,6 +6,7 @@ from pathlib import Path
 from statistics import fmean
 
 import pytest
+from margins import HIGHEST_GAS_PRICE_WEI, assert_aggregators_earn_only_from_results
 
 from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
@@ -50,7 +51,8 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.template)
 async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(scenario: Scenario) -> None:
     """Two executions overstate a month, because first uses of storage and the claims' overhead count many times."""
-    month = await measure_month(scenario, max_executions=2)
+    month = await measure_month(scenario, HIGHEST_GAS_PRICE_WEI, max_executions=2)
+    assert_aggregators_earn_only_from_results(month)
     assert month.total().gas <= scenario.goal
 
     # The second execution creates no storage that later ones would reuse.
@@ -73,7 +75,9 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     assert estimate is not None
     assert estimate.action is not None
     # The estimate excludes the claims, and the consumers' share of deliveries.
-    measured_gas = 2 * replace(month, sent=sent).total(*set(Step) - {Step.CLAIM, Step.DELIVERY}).gas
+    measured_gas = (
+        2 * replace(month, sent=sent).total(*set(Step) - {Step.CLAIM, Step.WITHDRAWAL, Step.DELIVERY}).gas
+    )
     if scenario.alarm_gaps_s:
         expected = MONTH_S / fmean(scenario.alarm_gaps_s) * (estimate.action.gas - DELIVER.gas)
     else:
