@@ -22,6 +22,7 @@ from hourglass.cli.app import app
 from hourglass.cli.common.settings_models import SettingsKind, load_settings_model
 from hourglass.cli.config.schema import build_schema, collapse_to_one_line, setting_descriptions
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
+from hourglass.operations.project.funding_settings import AmountWithUnit
 from hourglass.settings.model_fields import (
     child_annotation,
     is_list,
@@ -53,7 +54,14 @@ SHARED: dict[type[BaseModel], tuple[str, str]] = {
 """Settings blocks that appear in several files, each with the heading of its table and the prefix of its setting names.
 """
 TABLE_HEADER = ("Setting", "Type", "Default", "Description")
-TYPE_NAMES: dict[Any, str] = {str: "text", Path: "path", int: "integer", float: "number", bool: "boolean"}
+TYPE_NAMES: dict[Any, str] = {
+    str: "text",
+    Path: "path",
+    int: "integer",
+    float: "number",
+    bool: "boolean",
+    AmountWithUnit: "amount with a unit",
+}
 INTRODUCTION = """\
 Each node reads one YAML file and rejects unknown settings. Environment variables override the file: for example,
 `HOURGLASS_BUS__URL` sets `bus.url`. [Configure a node](../operators/configure-a-node.md) shows how to validate a file
@@ -90,6 +98,8 @@ def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]
     descriptions = setting_descriptions(model)
     for name, info in model.model_fields.items():
         default = "required" if info.default is PydanticUndefined else f"`{_format_default(info.default)}`"
+        if info.default_factory is not None:
+            default = "`defaults`"
         repeated = is_list(info.annotation)
         inner = section_model(child_annotation(info.annotation, 0) if repeated else info.annotation)
         if inner in SHARED:
@@ -104,6 +114,10 @@ def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]
             continue
         if inner is None:
             yield f"`{prefix}{name}`", f"`{_type_name(info.annotation)}`", default, descriptions.get(name, "")
+            if is_map(info.annotation):
+                entry = section_model(get_args(unwrap_annotation(info.annotation))[1])
+                if entry is not None and entry not in SHARED:
+                    yield from _rows(entry, f"{prefix}{name}.*.")
             continue
         if not issubclass(type(info.default), BaseModel) and (
             repeated or descriptions.get(name) or info.default is None

@@ -1,6 +1,6 @@
 """The `funding` of `hourglass.yaml`: the deposits that `release publish` pays once, and their spending limits."""
 
-from typing import Annotated
+from typing import Annotated, NewType
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
@@ -16,9 +16,12 @@ def _parse_wei(value: object) -> int:
     return wei
 
 
-Wei = Annotated[int, Field(lt=2**96), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})]
+AmountWithUnit = NewType("AmountWithUnit", int)
+Wei = Annotated[
+    AmountWithUnit, Field(lt=2**96), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})
+]
 GasPrice = Annotated[
-    int, Field(gt=0, lt=2**64), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})
+    AmountWithUnit, Field(gt=0, lt=2**64), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})
 ]
 
 
