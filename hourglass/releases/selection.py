@@ -70,9 +70,9 @@ NORMALIZED_SUFFIXES = (".py", ".pyi", ".json", ".yaml", ".yml", ".toml")
 must be the same on every machine.
 """
 
-DEPLOYMENT_SECTIONS = re.compile(rb"(?m)^(?:feeds|funding):.*\n?(?:(?:[ \t].*)?\n|[ \t].*)*")
+DEPLOYMENT_SECTIONS = re.compile(rb"(?m)^(?:feeds|funding):.*\n?(?:(?:#.*\n|\n)*+[ \t}\]].*\n?)*+\n*")
 """The sections of `hourglass.yaml` that a bundle omits. No operator reads them, and a changed limit or a new feed must
-not need the operators' review and the policies' delay.
+not need the operators' review and the policies' delay. An unindented comment belongs to a section if an entry follows.
 """
 
 _ALWAYS_OMITTED, _OMITTED_BY_DEFAULT = Patterns(ALWAYS_OMITTED), Patterns(OMITTED_BY_DEFAULT)

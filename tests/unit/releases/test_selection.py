@@ -170,3 +170,14 @@ def test_feeds_and_funding_are_no_part_of_a_release(tmp_path: Path) -> None:
     text = f"{before}feeds:\n  Price:\n\n    decimals: 2 # cents\n\n{after}funding: {{gas:\n  {{deposit: 1 ether}}}}"
     files = read_project(project(tmp_path, {"hourglass.yaml": text, "other.yaml": text}), ReleaseConfig())
     assert files == {"hourglass.yaml": (before + after).encode(), "other.yaml": text.encode()}
+
+
+@pytest.mark.parametrize(
+    "section",
+    ["funding:\n#   gas: {}\n\n  schedules: {deposit: 2 ether}\n", "feeds: {\n  Price: {decimals: 2}\n}\n"],
+    ids=["entry commented out", "closing brace"],
+)
+def test_an_unindented_line_does_not_end_an_omitted_section(tmp_path: Path, section: str) -> None:
+    before, after = "release:\n  exclude: [web]\n", "# Local networks.\ndev:\n  sandbox: true\n"
+    files = read_project(project(tmp_path, {"hourglass.yaml": before + section + after}), ReleaseConfig())
+    assert files == {"hourglass.yaml": (before + after).encode()}
