@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError
 from hourglass.secrets.files import decode_text
-from hourglass.settings.model_fields import iter_setting_values, setting_name
+from hourglass.settings.model_fields import SettingPath, iter_setting_values, setting_name
 from hourglass.settings.raw_settings import FileLocation, RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.settings.yaml_text import YamlText, YamlTextError
@@ -76,6 +76,21 @@ def parse_raw_settings(text: str, path: Path) -> RawSettings:
             f"{FileLocation(path, error.place)} is not valid YAML: {error.problem}."
         ) from None
     return RawSettings(read.values, path, read)
+
+
+def explain_misread_numbers(given: RawSettings, within: SettingPath = ()) -> list[str]:
+    """Return a sentence for each number like 0500 or 48:00 in a file, or in one of its sections."""
+    if given.file is None or given.text is None:
+        return []
+    return [
+        f"{given.file.name}, line {place.line}: YAML reads {written} as {value}, because "
+        + (
+            'a colon means base 60. Write a duration with its unit, such as "48h".'
+            if ":" in written
+            else "a leading zero means octal. Write the number that you mean without it."
+        )
+        for place, written, value in given.text.find_misread_numbers(within)
+    ]
 
 
 def check_settings(given: RawSettings, model: type[Model]) -> Model:

@@ -88,9 +88,9 @@ class YamlText:
         """Return a setting with all scalars as their source strings, without type conversion. None if it is missing."""
         return _raw_value(self._find_node(path)[1])
 
-    def find_misread_numbers(self) -> list[tuple[TextPosition, str, object]]:
+    def find_misread_numbers(self, within: "SettingPath" = ()) -> list[tuple[TextPosition, str, object]]:
         """Return the position, text and value of each number that looks decimal or like a time, but is neither."""
-        found, pending, seen = [], [self._root], set()
+        found, pending, seen = [], [self._find_node(within)[1]], set()
         while pending:
             if (node := pending.pop()) in seen:
                 continue

@@ -8,7 +8,7 @@ import typer
 from hourglass.avs.config import AvsConfig
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.record import Record, record_path
-from hourglass.settings.loading import load_settings, read_raw_settings
+from hourglass.settings.loading import explain_misread_numbers, load_settings, read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error
 
 DEFAULT_AVS_FILE = Path("avs.yaml")
@@ -25,16 +25,7 @@ def load_avs(path: Path) -> tuple[AvsConfig, Record]:
 
 def describe_misread_numbers(path: Path) -> list[str]:
     """Return a warning for each number like 0500 or 48:00. An AVS may already run with it, so it is no error."""
-    text = read_raw_settings(path).text
-    return [
-        f"{path.name}, line {place.line}: YAML reads {written} as {value}, because "
-        + (
-            'a colon means base 60. Write a duration with its unit, such as "48h".'
-            if ":" in written
-            else "a leading zero means octal. Write the number that you mean without it."
-        )
-        for place, written, value in (text.find_misread_numbers() if text else ())
-    ]
+    return explain_misread_numbers(read_raw_settings(path))
 
 
 def load_invitation(path: Path) -> Invitation:

@@ -18,7 +18,7 @@ from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.project.workflow_files import find_module_file
 from hourglass.releases.config import ReleaseConfig
 from hourglass.secrets.files import decode_text
-from hourglass.settings.loading import check_settings, read_raw_settings
+from hourglass.settings.loading import check_settings, explain_misread_numbers, read_raw_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -105,7 +105,13 @@ def load_project(folder: Path) -> ProjectConfig:
         blocks = [key for key in keys if isinstance(given.values.get(key), dict)]
         texts = {key: given.text.raw_value((key,)) for key in blocks}
         given = replace(given, values=given.values | texts)
-    return check_settings(given, ProjectConfig)
+    project = check_settings(given, ProjectConfig)
+    # Only a feed's policy is checked, because a project without feeds may already run with such a number.
+    policies = {feed.policy for feed in project.feeds.values()}
+    for section in (("feeds",), ("funding",), *(("policies", name) for name in sorted(policies))):
+        if problems := explain_misread_numbers(given, section):
+            raise invalid_config_error(" ".join(problems))
+    return project
 
 
 def unknown_contracts() -> Iterator[str]:

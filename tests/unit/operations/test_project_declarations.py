@@ -31,6 +31,9 @@ def test_amounts_are_converted_exactly(tmp_path: Path) -> None:
         ("feeds: {F: {policy: Q, decimals: 2}}", "policies"),
         ("feeds: {F: {policy: P}}", "decimals"),
         ("feeds: {F: {policy: P, decimals: 2, payload: '0xzz'}}", "payload"),
+        ("feeds: {F: {policy: P, decimals: 010}}", "reads 010 as 8"),
+        ("feeds: {F: {policy: P, decimals: 2, stale_after: 48:00}}", "reads 48:00 as 2880"),
+        ("funding: {gas: {deposit: 1 ether, max_gas: 0500000}}", "octal"),
     ],
 )
 def test_an_ambiguous_or_incomplete_declaration_is_rejected(tmp_path: Path, text: str, named: str) -> None:
