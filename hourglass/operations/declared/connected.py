@@ -4,13 +4,14 @@ A feed's address depends on the release that its policy trusts first, and a rele
 can name the feed. Its record is the phase's consumer on the chain, which only the creator can set.
 """
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.certificate.digests import workflow_id
+from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.operations.declared.feed_kinds import choose_phase
+from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases
 from hourglass.operations.declared.terms import naming_settings
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import FeedConfig
@@ -44,11 +45,11 @@ class DeclaredFeed:
 
 
 async def find_feeds(
-    payer: Payer, project: ProjectConfig, workflow: Workflow, definition: WorkflowDefinition
+    payer: Payer, project: ProjectConfig, integers: Collection[str], definition: WorkflowDefinition
 ) -> list[DeclaredFeed]:
     """Return the feeds that a project declares for a workflow, on each of the network's chains.
 
-    Raises ConfigError or ChainError.
+    `integers` names the phases that return int. Raises ConfigError or ChainError.
     """
     source_id, feeds = payer.chain.chain_id, list[DeclaredFeed]()
     known = [source_id, *(other.chain_id for other in payer.network.chains)]
@@ -57,7 +58,7 @@ async def find_feeds(
         if project.policies[config.policy].workflow != definition.name:
             continue
         with naming_settings(f"feeds.{name}"):
-            index = choose_phase(config, workflow, definition)
+            index = choose_phase(config, integers, definition)
             for chain_id in dict.fromkeys(config.chains or known):
                 if chain_id not in known:
                     continue
@@ -92,7 +93,8 @@ def with_feeds(definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]) ->
         if feed.destination_id is None:
             phases[feed.phase] = replace(phase, consumer=feed.consumer)
         else:
-            phases[feed.phase] = replace(phase, remote_consumers=(*phase.remote_consumers, feed.consumer))
+            others = (each for each in phase.remote_consumers if each.chain_id != feed.destination_id)
+            phases[feed.phase] = replace(phase, remote_consumers=(*others, feed.consumer))
     return replace(definition, phases=tuple(phases))
 
 
@@ -102,7 +104,69 @@ async def keep_declared_feeds(
     """Return the definition with the current project's existing feeds, which a registration would disconnect."""
     if (folder := payer.project or find_project()) is None:
         return definition
-    return with_feeds(definition, await find_feeds(payer, load_project(folder), workflow, definition))
+    feeds = await find_feeds(payer, load_project(folder), integer_phases(workflow), definition)
+    return with_feeds(definition, feeds)
+
+
+async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> WorkflowDefinition:
+    """Return an earlier release's definition with the current project's feeds, which may be newer than that release.
+
+    Runs none of the project's code. A broken project file causes only a warning. Raises ChainError.
+    """
+    try:
+        folder = payer.project or find_project()
+        if folder is None or not (project := load_project(folder)).feeds:
+            return restored
+        if (latest := await payer.chain.latest_workflow(payer.address, restored.name)) is None:
+            return restored
+        current = latest.definition
+        # The chain has no result types, but a phase with a feed has a consumer.
+        connected = {current.phases[index].name for index, _ in await read_consumers(payer, latest)}
+        feeds = await find_feeds(payer, project, connected, current)
+    except ConfigError as error:
+        payer.progress.note(f"! The project's `feeds` are not taken into account. {error.detail}")
+        return restored
+    # A feed is bound to its phase's index.
+    places = {(index, phase.name) for index, phase in enumerate(restored.phases)}
+    return with_feeds(
+        restored, [feed for feed in feeds if (feed.phase, current.phases[feed.phase].name) in places]
+    )
+
+
+async def find_consumer_changes(payer: Payer, definition: WorkflowDefinition) -> list[tuple[int, str]]:
+    """Return the chain and a description of each consumer that a registration would disconnect or change."""
+    if (latest := await payer.chain.latest_workflow(payer.address, definition.name)) is None:
+        return []
+    slots, changes = consumer_slots(definition, payer.chain.chain_id), []
+    kept = {(chain_id, consumer.account): consumer for (_, chain_id), consumer in slots.items()}
+    for (_, chain_id), current in (await read_consumers(payer, latest)).items():
+        if (wanted := kept.get((chain_id, current.account))) is None:
+            text = f"Disconnect {current.account}. It gets no more values of {definition.name}."
+        elif wanted.gas_limit != current.gas_limit:
+            text = f"Change the gas limit of {current.account} from {current.gas_limit:,} to {wanted.gas_limit:,}."
+        else:
+            continue
+        changes.append((chain_id, text))
+    return changes
+
+
+async def warn_about_consumer_changes(payer: Payer, definition: WorkflowDefinition) -> None:
+    """Report the changes of `find_consumer_changes`, for a command that shows no plan."""
+    for chain_id, text in await find_consumer_changes(payer, definition):
+        payer.progress.note(f"! The registration changes a consumer on chain {chain_id}: {text}")
+
+
+async def read_consumers(payer: Payer, version: RegisteredWorkflow) -> dict[tuple[PhaseIndex, int], Consumer]:
+    """Return a version's consumers on the network's chains, by phase and chain ID. Raises ChainError."""
+    if payer.network.chain.deliveries is None:
+        return {}
+    chain_ids = payer.chain.chain_id, *(other.chain_id for other in payer.network.chains)
+    return {
+        (index, chain_id): consumer
+        for index in map(PhaseIndex, range(len(version.definition.phases)))
+        for chain_id in chain_ids
+        if (consumer := await read_consumer(payer, version, index, chain_id))
+    }
 
 
 async def read_consumer(

@@ -1,6 +1,6 @@
 """Chooses the phase and the contract of a declared feed, and its constructor's arguments."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
@@ -40,9 +40,13 @@ class FeedDesign:
     """Deploys the feed for a registered version, with the policy at an address."""
 
 
-def choose_phase(config: FeedConfig, workflow: Workflow, definition: WorkflowDefinition) -> PhaseIndex:
-    """Return the phase whose values a feed gets. Raises ConfigError."""
-    integers = {phase.name for phase in workflow.phases if phase.result_type.python_type is int}
+def integer_phases(workflow: Workflow) -> set[str]:
+    """Return the names of the phases that return int."""
+    return {phase.name for phase in workflow.phases if phase.result_type.python_type is int}
+
+
+def choose_phase(config: FeedConfig, integers: Collection[str], definition: WorkflowDefinition) -> PhaseIndex:
+    """Return the phase whose values a feed gets, given the phases that return int. Raises ConfigError."""
     streams = [phase.name for phase in definition.phases if phase.is_stream and not alarm_plan_of(phase)]
     results = [phase.name for phase in definition.phases if not phase.is_stream and phase.name in integers]
     if config.phase is not None:

@@ -1,13 +1,13 @@
 """Plans the declared feeds and their trust policies, and refuses a change that a deployed contract cannot follow."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from hourglass.chain.codec import load_contract
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
-from hourglass.operations.declared.connected import DeclaredFeed, consumer_slots, read_consumer
+from hourglass.operations.declared.connected import DeclaredFeed
 from hourglass.operations.declared.feed_kinds import FeedDesign, design_feed
 from hourglass.operations.declared.plan import FeedAddress, Plan, Step
 from hourglass.operations.declared.terms import (
@@ -26,7 +26,6 @@ from hourglass.operations.feeds.policy import (
 )
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.feeds.subscribing import connect_consumer
-from hourglass.operations.payer import Payer
 from hourglass.operations.policies.finding import project_policies
 from hourglass.operations.project.policies import require_separate_owner
 from hourglass.operations.project.settings import ProjectConfig
@@ -34,7 +33,7 @@ from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.durations import whole_seconds
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId, PhaseIndex
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.phase_arguments import parse_threshold
 from hourglass.workflow.series import decode_continuous_metadata
 
@@ -116,6 +115,12 @@ class PolicyPlanner:
                 "there. If it is a Safe or a timelock, deploy it on that chain first."
             )
 
+        if terms.starters:
+            self.plan.notes.append(
+                f"! The feeds of the new policy {self.name} on chain {self._chain_id} accept no value until its owner "
+                f"{terms.owner} lists each schedule, and the renewal account, with `hourglass policy allow-starter`."
+            )
+
         async def deploy() -> None:
             self.address = (await deploy_trust_policy(self.site, self.version, terms))[0].address
 
@@ -185,6 +190,11 @@ class PolicyPlanner:
             assert self.address is not None
             with naming_settings(f"feeds.{feed.name}"):
                 feed.address = await design.deploy(self.site, self.version, self.address)
+            if str(feed.address) in feed.config.replaces:
+                self.site.source.progress.note(
+                    f"! {feed.address} on chain {feed.chain_id} is its own successor, because none of its terms has "
+                    f"changed. Remove it from `feeds.{feed.name}.replaces`, or the next release will abandon it."
+                )
             await connect_consumer(self.site.source, self.version, feed.phase, feed.consumer)
             self.plan.feeds.append(FeedAddress(feed.name, feed.chain_id, feed.address, self.address))
 
@@ -205,25 +215,3 @@ def _immutable_error(subject: str, differences: Sequence[str], feeds: Sequence[D
     return invalid_config_error(
         f"{subject} is immutable, and differs from the project: {'; '.join(differences)}. Undo the change. {remedy}"
     )
-
-
-async def plan_consumer_changes(
-    plan: Plan, payer: Payer, version: RegisteredWorkflow, sites: Mapping[int, Site]
-) -> None:
-    """Add a step for each consumer of the latest version that the registration will disconnect or change."""
-    definition = version.definition
-    if (latest := await payer.chain.latest_workflow(payer.address, definition.name)) is None:
-        return
-    slots = consumer_slots(definition, payer.chain.chain_id)
-    kept = {(chain_id, consumer.account): consumer for (_, chain_id), consumer in slots.items()}
-    for index in map(PhaseIndex, range(len(latest.definition.phases))):
-        for chain_id in sites:
-            if (current := await read_consumer(payer, latest, index, chain_id)) is None:
-                continue
-            if (wanted := kept.get((chain_id, current.account))) is None:
-                text = f"Disconnect {current.account}. It gets no more values of {definition.name}."
-            elif wanted.gas_limit != current.gas_limit:
-                text = f"Change the gas limit of {current.account} from {current.gas_limit:,} to {wanted.gas_limit:,}."
-            else:
-                continue
-            plan.steps.append(Step(chain_id, text, None))

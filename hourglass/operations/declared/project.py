@@ -8,13 +8,21 @@ from pathlib import Path
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ConfigError
-from hourglass.operations.declared.connected import DeclaredFeed, find_feeds, with_feeds
-from hourglass.operations.declared.feeds import PolicyPlanner, plan_consumer_changes
+from hourglass.operations.declared.connected import (
+    DeclaredFeed,
+    find_consumer_changes,
+    find_feeds,
+    warn_about_consumer_changes,
+    with_feeds,
+)
+from hourglass.operations.declared.feed_kinds import integer_phases
+from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, plan_gas
-from hourglass.operations.declared.plan import Plan
+from hourglass.operations.declared.plan import Plan, Step
 from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
 from hourglass.operations.feeds.site import Site, open_site
 from hourglass.operations.payer import Payer
+from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
@@ -80,13 +88,13 @@ class Declarations:
 
     @asynccontextmanager
     async def _open_plan(self) -> AsyncIterator[tuple[Plan, list[DeclaredFeed], dict[int, Site]]]:
-        """Yield the plan with the connections that its steps use. A project without declarations reads nothing."""
+        """Yield the plan with the connections that its steps use."""
         payer, project, plan = self.payer, load_project(self.folder), Plan()
         self._check_names(project)
         feeds = [
             feed
             for workflow, definition in zip(self.workflows, self.definitions, strict=True)
-            for feed in await find_feeds(payer, project, workflow, definition)
+            for feed in await find_feeds(payer, project, integer_phases(workflow), definition)
         ]
         async with AsyncExitStack() as stack:
             sites: dict[int, Site] = {payer.chain.chain_id: Site(payer, payer)}
@@ -98,6 +106,10 @@ class Declarations:
                 await self._plan_feeds(plan, project, feeds, versions, sites)
                 await self._plan_gas(plan, project, feeds, sites)
                 await self._plan_schedules(plan, project, feeds, versions)
+            else:
+                # The last feed may have been removed. A project without declarations is never asked for consent.
+                for definition in self.definitions:
+                    await warn_about_consumer_changes(self.payer, definition)
             yield plan, feeds, sites
 
     def _check_names(self, project: ProjectConfig) -> None:
@@ -142,8 +154,8 @@ class Declarations:
                 await PolicyPlanner(plan, project, self.folder, name, sites[chain_id], version).add_steps(
                     users
                 )
-            if self.payer.network.chain.deliveries is not None:
-                await plan_consumer_changes(plan, self.payer, version, sites)
+            for chain_id, text in await find_consumer_changes(self.payer, version.definition):
+                plan.steps.append(Step(chain_id, text, None))
 
     async def _plan_gas(
         self, plan: Plan, project: ProjectConfig, feeds: Sequence[DeclaredFeed], sites: Mapping[int, Site]
@@ -191,6 +203,16 @@ class Declarations:
             )
         for starts, version in zip(rules, versions, strict=True):
             name = version.definition.name
+            payloads = {each.payload for each in starts.times}
+            plan.notes += [
+                f"! No schedule of {name} has the payload {feed.config.payload!r}, which is the only one that the feed "
+                f"{feed.name} will accept. Check the feed's `payload`."
+                for feed in feeds
+                if feed.workflow == name
+                and feed.address is None
+                and payloads
+                and decode_payload(feed.config.payload) not in payloads
+            ]
             if starts and funding.schedules is not None:
                 account = await open_schedule_account(self.payer)
                 await SchedulePlanner(plan, account, funding.schedules, version, self.max_fee).add_steps(

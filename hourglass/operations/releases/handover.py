@@ -276,7 +276,8 @@ async def batch_cancellations(payer: Payer, handovers: Sequence[Handover]) -> No
             payer.chain.chain_id,
             "This part cancels the old streams. Sign it with the earlier parts, but execute it only once "
             "`hourglass stream WORKFLOW --once` prints a value of the new version. If none comes, or if an old stream "
-            "has ended by then, reject this part and run the command again.",
+            "has ended by then, reject this part and run the command again. Anyone can execute a fully signed "
+            "transaction, so withhold the last signature until then.",
         )
     for old in replaced:
         await _cancel(payer, old)

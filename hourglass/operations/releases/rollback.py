@@ -8,6 +8,11 @@ from typing import TypeVar
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.operations.declared.connected import (
+    consumer_slots,
+    keep_feeds_in_rollback,
+    warn_about_consumer_changes,
+)
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.handover import batch_cancellations
@@ -71,6 +76,7 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
         for name in versions
     ]
     for definition in definitions:
+        await warn_about_consumer_changes(payer, definition)
         await check_schedules(payer, definition, None, force=options.force)
         await _warn_about_trigger_sources(payer, versions[definition.name], options)
         await announce_restarts(payer, definition)
@@ -131,8 +137,11 @@ async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -
         ]
         local = None if deliveries is None else await newest(deliveries.get_consumer, index)
         phases.append(replace(phase, consumer=local, remote_consumers=tuple(filter(None, remote))))
-        for consumer in filter(None, (local, *remote)):
-            where = "" if consumer is local else f" on chain {consumer.chain_id}"
-            payer.progress.note(f"{definition.name} delivers {phase.name} to {consumer.account}{where}.")
+    definition = await keep_feeds_in_rollback(payer, replace(definition, phases=tuple(phases)))
+    for (index, chain_id), consumer in consumer_slots(definition, chain.chain_id).items():
+        where = "" if chain_id == chain.chain_id else f" on chain {chain_id}"
+        payer.progress.note(
+            f"{definition.name} delivers {definition.phases[index].name} to {consumer.account}{where}."
+        )
     hash_only = await newest(chain.hash_only_phases)
-    return replace(definition, phases=tuple(phases)).with_hash_only_phases(hash_only or frozenset())
+    return definition.with_hash_only_phases(hash_only or frozenset())

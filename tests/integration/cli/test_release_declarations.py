@@ -21,12 +21,14 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.errors import ConfigError
+from hourglass.operations.declared.connected import read_consumer
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
+from hourglass.workflow.identifiers import PhaseIndex
 
 SOURCE = """
 from hourglass import Context, Workflow, moved_by
@@ -293,3 +295,40 @@ async def test_a_safe_launches_in_one_batch_per_chain_and_upgrades_in_two_rounds
     assert (await sign(2, *CHAINS))[1] == [(31_337, switch), (31_337, ["cancel"])]
     upgraded, batches = await sign(2)
     assert (batches, upgraded["feeds"]) == ([], expected["feeds"])
+
+
+async def test_a_rollback_keeps_a_feed_that_is_newer_than_the_release(author: Author) -> None:
+    del author.project["funding"]
+    feed = author.project["feeds"]["Price"]
+    feed["chains"] = [31_337]
+    old = feeds_of(await author.publish())
+    # The source chain's feed gets a successor, and the other chain its first feed.
+    feed |= {"chains": list(CHAINS), "decimals": 8, "replaces": list(old.values())}
+    new = feeds_of(await author.publish(2))
+    ran = await author.user.run("release", "rollback", "--force", "--no-wait", "--skip-policies")
+    assert ran.exit_code == 0, ran.output
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        latest = await payer.chain.latest_workflow(payer.address, "ticker")
+        assert latest is not None
+        found = {chain_id: await read_consumer(payer, latest, PhaseIndex(0), chain_id) for chain_id in CHAINS}
+    assert latest.version == 3
+    assert {chain_id: each and str(each.account) for chain_id, each in found.items()} == new
+
+
+async def test_the_author_is_warned_about_a_feed_that_would_get_no_values(author: Author) -> None:
+    async def said(*options: str) -> str:
+        return " ".join((await author.user.run(*author.write(), *options)).output.split())
+
+    del author.project["funding"]
+    feed = author.project["feeds"]["Price"]
+    feed["payload"], author.project["policies"]["Policy"]["list_starters"] = "BTC", True
+    shown = await said()
+    assert "No schedule of ticker has the payload 'BTC'" in shown
+    assert "`hourglass policy allow-starter" in shown
+
+    addresses = list(feeds_of(await author.publish()).values())
+    feed["replaces"] = addresses
+    assert (await said("--yes")).count("is its own successor") == 2
+    del author.project["feeds"]
+    shown = await said()
+    assert [address for address in addresses if f"Disconnect {address}" in shown] == addresses
