@@ -4,6 +4,7 @@ The result depends only on the files' paths and contents. Git's ignore rules are
 local to a machine.
 """
 
+import io
 import os
 import re
 from collections.abc import Iterator, Sequence
@@ -70,9 +71,9 @@ NORMALIZED_SUFFIXES = (".py", ".pyi", ".json", ".yaml", ".yml", ".toml")
 must be the same on every machine.
 """
 
-DEPLOYMENT_SECTIONS = re.compile(rb"(?m)^(?:feeds|funding):.*\n?(?:(?:#.*\n|\n)*+[ \t}\]].*\n?)*+\n*")
+DEPLOYMENT_SECTIONS = (b"feeds:", b"funding:")
 """The sections of `hourglass.yaml` that a bundle omits. No operator reads them, and a changed limit or a new feed must
-not need the operators' review and the policies' delay. An unindented comment belongs to a section if an entry follows.
+not need the operators' review and the policies' delay.
 """
 
 _ALWAYS_OMITTED, _OMITTED_BY_DEFAULT = Patterns(ALWAYS_OMITTED), Patterns(OMITTED_BY_DEFAULT)
@@ -208,4 +209,24 @@ def _normalized(path: str, content: bytes) -> bytes:
     if not path.lower().endswith(NORMALIZED_SUFFIXES) or b"\0" in content:
         return content
     content = content.replace(b"\r\n", b"\n")
-    return DEPLOYMENT_SECTIONS.sub(b"", content) if path == PROJECT else content
+    return _without_deployment_sections(content) if path == PROJECT else content
+
+
+def _without_deployment_sections(content: bytes) -> bytes:
+    """Remove the sections. An unindented comment belongs to a section if another of its entries follows."""
+    kept: list[bytes] = []
+    undecided: list[bytes] = []
+    is_omitted = False
+    for line in io.BytesIO(content):
+        if is_omitted and line.startswith((b" ", b"\t", b"}", b"]")):
+            undecided.clear()
+        elif is_omitted and line.startswith((b"#", b"\n")):
+            if undecided or line != b"\n":
+                undecided.append(line)
+        else:
+            kept += undecided
+            undecided.clear()
+            is_omitted = line.startswith(DEPLOYMENT_SECTIONS)
+            if not is_omitted:
+                kept.append(line)
+    return b"".join(kept + undecided)
