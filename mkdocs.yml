@@ -56,84 +56,103 @@ markdown_extensions:
       # Generate the same anchors as GitHub, so that links work in both places.
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
 
+# One tab for each role. A tab starts with the role's path, as docs/index.md lists it.
 nav:
-  - Introduction:
-      - index.md
+  - Start:
+      - Introduction: index.md
+      - tutorial.md
       - FAQ: faq.md
-  - Tutorial: tutorial.md
-  - Concepts:
-      - concepts/phases.md
-      - concepts/operators-and-quorums.md
-      - concepts/certificates.md
-      - concepts/finality.md
-      - concepts/slashing-protection.md
-      - concepts/speculative-execution.md
-      - concepts/fees.md
-      - concepts/monthly-costs.md
-      - concepts/glossary.md
-  - Guides:
-      - For workflow authors:
+      - Concepts:
+          - concepts/phases.md
+          - concepts/operators-and-quorums.md
+          - concepts/certificates.md
+          - concepts/finality.md
+          - concepts/slashing-protection.md
+          - concepts/speculative-execution.md
+          - concepts/fees.md
+          - concepts/monthly-costs.md
+          - concepts/glossary.md
+  - Build:
+      - Path to production:
           - developers/write-a-workflow.md
           - developers/test-a-workflow.md
           - developers/releases.md
           - developers/run-a-service.md
+      - Services:
           - developers/start-a-project.md
+          - developers/keepers.md
           - developers/write-a-service.md
+          - developers/schedules.md
+          - developers/pay-for-gas.md
+      - Phases:
           - developers/configure-phases.md
           - developers/conditions.md
           - developers/combine-observations.md
-          - developers/schedules.md
           - developers/http-and-secrets.md
-          - developers/libraries.md
-          - developers/manage-releases.md
-          - developers/from-a-uv-project.md
-          - developers/act-on-results.md
-          - developers/trust-policies.md
-          - developers/keepers.md
-          - developers/streams.md
-          - developers/keyed-streams.md
-          - developers/stream-api.md
-          - developers/other-chains.md
-          - developers/pay-for-gas.md
           - developers/approvals.md
-          - developers/launch.md
-          - developers/safe-and-guardian.md
-          - developers/check-an-avs.md
-          - developers/replace-an-operator.md
+      - Code and releases:
+          - developers/libraries.md
+          - developers/from-a-uv-project.md
+          - developers/manage-releases.md
           - developers/replay.md
           - developers/performers.md
-          - developers/slashing-and-rewards.md
-      - For operators:
-          - operators.md
-          - operators/join-an-avs.md
-          - operators/leave-an-avs.md
-          - operators/run-an-agent.md
-          - operators/releases.md
-          - operators/release-policy.md
-          - operators/sandbox.md
-          - operators/local-workflow-files.md
-          - operators/secrets-and-egress.md
-          - operators/run-an-aggregator.md
-          - operators/configure-a-node.md
-          - operators/keys.md
-          - operators/secure-the-bus.md
-          - operators/other-chains.md
-          - operators/rpc-endpoints.md
-          - operators/rpc-requests.md
-          - operators/systemd.md
-          - operators/docker.md
-          - operators/kubernetes.md
-          - operators/watch-a-node.md
-          - operators/console.md
-          - operators/participation.md
-          - operators/find-out-why.md
-          - operators/on-call.md
-      - Migration:
+      - Migrate:
           - from-hourglass.md
           - developers/devkit.md
           - from-chainlink.md
-          - upgrade.md
+  - Use results:
+      - Path to production:
+          - developers/act-on-results.md
+          - developers/streams.md
+      - More guides:
+          - developers/trust-policies.md
+          - developers/keyed-streams.md
+          - developers/stream-api.md
+          - developers/other-chains.md
+  - Own an AVS:
+      - Path to production:
+          - developers/launch.md
+          - developers/safe-and-guardian.md
+          - operators/secure-the-bus.md
+          - operators/run-an-aggregator.md
+          - developers/check-an-avs.md
+      - More guides:
+          - developers/replace-an-operator.md
+          - developers/slashing-and-rewards.md
+          - operators/other-chains.md
+          - operators/participation.md
           - operators/leave-bn254.md
+  - Operate:
+      - Path to production:
+          - operators.md
+          - operators/join-an-avs.md
+      - Run the agent:
+          - operators/run-an-agent.md
+          - operators/configure-a-node.md
+          - operators/keys.md
+          - operators/rpc-endpoints.md
+          - operators/rpc-requests.md
+          - operators/leave-an-avs.md
+      - Run authors' code:
+          - operators/releases.md
+          - operators/release-policy.md
+          - operators/sandbox.md
+          - operators/secrets-and-egress.md
+          - operators/local-workflow-files.md
+      - Deploy:
+          - operators/systemd.md
+          - operators/docker.md
+          - operators/kubernetes.md
+      - Monitor:
+          - operators/watch-a-node.md
+          - operators/console.md
+          - operators/find-out-why.md
+          - operators/on-call.md
+  - Security:
+      - security.md
+      - guarantees.md
+      - For auditors:
+          - test-register.md
   - Reference:
       - Workflows:
           - Python API: reference/python.md
@@ -142,12 +161,12 @@ nav:
           - Trigger conditions: reference/triggers.md
           - reference/handlers.md
           - reference/stream-behaviour.md
+          - reference/project-file.md
           - reference/bundles.md
       - Nodes:
           - reference/commands.md
           - reference/configuration.md
           - reference/avs-file.md
-          - reference/project-file.md
           - reference/avs-checks.md
           - reference/safe-batches.md
           - reference/bus.md
@@ -166,13 +185,12 @@ nav:
       - Protocol:
           - protocol.md
           - reference/messages.md
-  - Project:
+      - Versions and performance:
+          - upgrade.md
+          - compatibility.md
+          - benchmarks.md
+  - Contribute:
       - architecture.md
-      - security.md
-      - guarantees.md
-      - test-register.md
       - tested.md
-      - benchmarks.md
-      - compatibility.md
       - decisions/README.md
       - decisions/dependencies.md
