@@ -18,6 +18,7 @@ from forked_commands import can_fork, run_forked
 
 from agent.performers.code_files import RELOADED
 from hourglass.runtime.process_group import child_process_group
+from hourglass.testing.development_chain import PUBLISH_S
 
 PATIENCE_S = 60.0 * PATIENCE
 READY = "hourglass doctor --config"
@@ -88,6 +89,7 @@ def until(what: str, holds: Callable[[], bool]) -> None:
         if (waited_s := time.monotonic() - began) > PATIENCE_S:
             pytest.fail(f"{what} did not come")
         time.sleep(poll_interval_s(waited_s))
+    time.sleep(PUBLISH_S)
 
 
 @contextmanager

@@ -166,8 +166,12 @@ async def test_released_contract_receives_finalized_result_after_outage_of_all_a
     await two_chains.name(confirmations=UNTIL_FINALIZED)
     execution = await two_chains.execute(1_234)
     why = ["why", "0x" + execution.hex(), "-n", str(network.network_file)]
-    told = await asyncio.to_thread(CliRunner().invoke, app, why)
-    assert "is not finalized yet" in " ".join(told.output.split())
+
+    async def says_why() -> bool:
+        told = await asyncio.to_thread(CliRunner().invoke, app, why)
+        return "is not finalized yet" in " ".join(told.output.split())
+
+    await play.until("`why` to name the missing finality", says_why)
 
     # Two minutes of downtime raise every journal's watermark above the phase's start.
     await asyncio.gather(*(agent.process.stop(at_once=True) for agent in network.agents))
@@ -244,12 +248,15 @@ async def test_result_missing_from_source_chain_is_not_delivered_to_destination_
     await two_chains.until(666)
 
     # A reorg takes an execution back before its result is final.
-    await two_chains.name(confirmations=8)
+    await two_chains.name(confirmations=32)
     before = await chain.head()
+    # The reorg must reach the execution even if a block arrives after its depth is calculated.
+    await play.network.anvil.request("anvil_mine", 3, 0)
     await two_chains.execute(1_400)
     await play.network.anvil.reorg((await chain.head()).number - before.number)
     assert await two_chains.answers() == 666
     await two_chains.execute(1_500)
+    await play.network.anvil.request("anvil_mine", 32, 0)
     await two_chains.until(1_500)
     assert await two_chains.rounds() == 2, "nobody has heard of 1,400"
 

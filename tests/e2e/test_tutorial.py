@@ -104,7 +104,7 @@ def test_an_authors_own_guarded_consumer_receives_a_price(tmp_path: Path) -> Non
     with terminal.running(serve) as network:
         expected = re.sub(r"\d+", r"(\\d+)", blocks(OWN_CONTRACT, "text")[-1].strip())
         assert 400_000 < int(wait_for_output(network, expected)[1]) < 600_000
-        assert "COMPLETED" in terminal.run(inspect)
+        until("a completed execution", lambda: "COMPLETED" in terminal.run(inspect))
 
 
 def follow_production_guide(terminal: Terminal) -> None:
@@ -125,7 +125,7 @@ def test_a_fresh_installation_runs_the_tutorials_keeper_and_publishes_it(tmp_pat
     terminal.run(create)
     with terminal.running(serve) as network:
         wait_for_output(network, re.escape(blocks(TUTORIAL, "text")[0].strip()))
-        assert "COMPLETED" in terminal.run(inspect)
+        until("a completed execution", lambda: "COMPLETED" in terminal.run(inspect))
         assert "An idle month" in terminal.run(test)
         follow_production_guide(terminal)
 
