@@ -293,6 +293,10 @@ class Client(ReleaseMethods, ServiceMethods):
         find deleted consumers on other chains, a client with `reports` searches that contract's events. A client from
         `from_network` checks the file's `chains` instead.
 
+        The `feeds` of the project that contains the workflow's code, or else the current folder, stay connected. Each
+        other consumer that is disconnected causes a warning. A client sees consumers only if it has the `deliveries`
+        address, and for other chains the `reports` address.
+
         Args:
             workflow: The workflow to register.
             trigger_sources: Addresses that may trigger the workflow's CONDITIONAL phases.
@@ -314,17 +318,20 @@ class Client(ReleaseMethods, ServiceMethods):
                 `as_safe`, catch this error within the block to get a batch with the proposal.
             ChainError: An RPC request or a transaction failed.
         """
+        from hourglass.operations.declared.connected import keep_declared_feeds
+
         payer, sources = self._payer, tuple(map(Address.parse, trigger_sources))
-        definition = workflow.compile()
+        definition, searches = workflow.compile(), self._network is None
         if self._network is None:
             self._require_delivery_contracts(definition)
+        definition = await keep_declared_feeds(payer, workflow, definition, search_destinations=searches)
         return await register(
             payer,
             definition,
             trigger_sources=sources,
             max_fee=max_fee,
             policy_timeout_s=timeout_s if propose else None,
-            search_destinations=self._network is None,
+            search_destinations=searches,
         )
 
     async def execute(

@@ -16,7 +16,7 @@ from hourglass.extensions.delivery.contracts.remote_consumers import (
     reports_client_or_none,
     set_remote_consumers,
 )
-from hourglass.extensions.delivery.contracts.reports import EvmReports
+from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.fees import check_fee_limit, prepare_fee_payment
 from hourglass.operations.payer import Payer
@@ -28,7 +28,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
 from hourglass.workflow.events import WorkflowRegistered
-from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
+from hourglass.workflow.identifiers import Address, WorkflowId
 from hourglass.workflow.release import release_of
 from hourglass.workflow.series import alarm_plan_of
 
@@ -112,9 +112,9 @@ async def register(
         if latest is not None and not again and is_already_registered(latest, definition, trigger_sources):
             gas_used = await sync_hash_only_phases(sender, latest.workflow_id, definition)
             if gas_used is not None:
-                destinations = {other.chain_id for other in payer.network.chains}
-                if search_destinations and reports is not None:
-                    destinations |= await _past_destinations(payer, reports, latest.workflow_id)
+                destinations = [other.chain_id for other in payer.network.chains]
+                if search_destinations:
+                    destinations += await find_unlisted_destinations(payer, latest.workflow_id)
                 gas_used += await set_consumers(sender, deliveries, latest.workflow_id, definition)
                 gas_used += await set_remote_consumers(
                     sender, reports, latest.workflow_id, definition, destinations
@@ -154,15 +154,22 @@ async def _replaceable_version(
     return latest
 
 
-async def _past_destinations(payer: Payer, reports: EvmReports, workflow_id: WorkflowId) -> set[ChainId]:
-    """Return the chains on which a version has had a consumer. Pruned logs cause a warning."""
+async def find_unlisted_destinations(payer: Payer, workflow_id: WorkflowId) -> list[int]:
+    """Return the chains on which a version has had a consumer, and that the network's `chains` lacks.
+
+    Pruned logs cause a warning.
+    """
+    if (reports := await open_reports(payer.chain, payer.network.chain)) is None:
+        return []
     try:
-        return await reports.destinations_of(workflow_id)
+        found = await reports.destinations_of(workflow_id)
     except ChainError as error:
         payer.progress.note(
-            f"! Deleted consumers on other chains were not removed, because their events cannot be read. {error.detail}"
+            "! Consumers on chains that `chains` lacks are not taken into account, because their events cannot be "
+            f"read. {error.detail}"
         )
-        return set()
+        return []
+    return sorted(found.difference(other.chain_id for other in payer.network.chains))
 
 
 async def check_registration_fee(payer: Payer, max_fee: str | None) -> None:

@@ -4,18 +4,21 @@ A feed's address depends on the release that its policy trusts first, and a rele
 can name the feed. Its record is the phase's consumer on the chain, which only the creator can set.
 """
 
+import inspect
 from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.errors import ConfigError
-from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases
 from hourglass.operations.declared.terms import naming_settings
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import FeedConfig
 from hourglass.operations.project.settings import ProjectConfig, find_project, load_project
+from hourglass.operations.registration import find_unlisted_destinations
 from hourglass.operations.running_executions import MAX_VERSIONS
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
@@ -36,6 +39,8 @@ class DeclaredFeed:
     """The same as `chain_id`, or None on the source chain."""
     address: Address | None = None
     """None until the feed has been connected to a version."""
+    connected_phase: PhaseIndex | None = None
+    """The index of the phase to which the feed was last connected."""
 
     @property
     def consumer(self) -> Consumer:
@@ -49,29 +54,51 @@ async def find_feeds(
 ) -> list[DeclaredFeed]:
     """Return the feeds that a project declares for a workflow, on each of the network's chains.
 
+    A feed that is connected on a chain that the network lacks is included, so that no registration drops it.
     `integers` names the phases that return int. Raises ConfigError or ChainError.
     """
     source_id, feeds = payer.chain.chain_id, list[DeclaredFeed]()
     known = [source_id, *(other.chain_id for other in payer.network.chains)]
     taken = dict.fromkeys(consumer_slots(definition, source_id), "the phase's `deliver_to`")
-    for name, config in project.feeds.items():
-        if project.policies[config.policy].workflow != definition.name:
-            continue
+    configs = {
+        name: config
+        for name, config in project.feeds.items()
+        if project.policies[config.policy].workflow == definition.name
+    }
+    unlisted = []
+    if any(config.chains is None for config in configs.values()) and (
+        latest := await payer.chain.latest_workflow(payer.address, definition.name)
+    ):
+        unlisted = await find_unlisted_destinations(payer, latest.workflow_id)
+    for name, config in configs.items():
         with naming_settings(f"feeds.{name}"):
             index = choose_phase(config, integers, definition)
-            for chain_id in dict.fromkeys(config.chains or known):
-                if chain_id not in known:
+            for chain_id in dict.fromkeys(config.chains or (*known, *unlisted)):
+                destination_id = None if chain_id == source_id else chain_id
+                feed = DeclaredFeed(name, config, definition.name, index, chain_id, destination_id)
+                if connection := await _last_connected(payer, feed, definition.phases[index].name):
+                    feed.connected_phase, feed.address = connection
+                # On such a chain, a consumer that `deliver_to` names is not the feed.
+                if chain_id not in known and (feed.address is None or (index, chain_id) in taken):
                     continue
                 if (other := taken.setdefault((index, chain_id), f"the feed {name}")) != f"the feed {name}":
                     raise invalid_config_error(
                         f"A phase has one consumer on each chain, and {other} already takes that of "
                         f"{definition.phases[index].name!r} on chain {chain_id}. Remove one of the two."
                     )
-                destination_id = None if chain_id == source_id else chain_id
-                feed = DeclaredFeed(name, config, definition.name, index, chain_id, destination_id)
-                feed.address = await _last_connected(payer, feed, definition.phases[index].name)
                 feeds.append(feed)
     return feeds
+
+
+def describe_unreadable_chains(payer: Payer, feeds: Sequence[DeclaredFeed]) -> list[str]:
+    """Return a warning for each existing feed whose destination chains cannot be looked up."""
+    source_id = payer.chain.chain_id
+    return [
+        f"! Without the address `reports`, a new version is not connected to the feed {feed.name} on other chains. "
+        f"Set that address. If the feed is only on chain {source_id}, give it `chains: [{source_id}]`."
+        for feed in feeds
+        if payer.network.chain.reports is None and feed.address and feed.config.chains != (source_id,)
+    ]
 
 
 def consumer_slots(definition: WorkflowDefinition, source_id: int) -> dict[tuple[PhaseIndex, int], Consumer]:
@@ -99,13 +126,45 @@ def with_feeds(definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]) ->
 
 
 async def keep_declared_feeds(
-    payer: Payer, workflow: Workflow, definition: WorkflowDefinition
+    payer: Payer, workflow: Workflow, definition: WorkflowDefinition, *, search_destinations: bool = False
 ) -> WorkflowDefinition:
-    """Return the definition with the current project's existing feeds, which a registration would disconnect."""
-    if (folder := payer.project or find_project()) is None:
+    """Return the definition with its project's existing feeds, and warn about each consumer that it still changes.
+
+    The project is the one that contains the workflow's code, or else the current folder. `search_destinations` is as
+    for `register`. Raises ChainError. Raises ConfigError if a feed's phase has moved, or if the project file is
+    unusable and a consumer would change.
+    """
+    if await payer.chain.latest_workflow(payer.address, definition.name) is None:
         return definition
-    feeds = await find_feeds(payer, load_project(folder), integer_phases(workflow), definition)
-    return with_feeds(definition, feeds)
+    try:
+        folder = payer.project or _project_of(workflow) or find_project()
+        project = ProjectConfig() if folder is None else load_project(folder)
+    except ConfigError:
+        if await find_consumer_changes(payer, definition, search_destinations):
+            raise
+        return definition
+    feeds = await find_feeds(payer, project, integer_phases(workflow), definition)
+    for feed in feeds:
+        if feed.connected_phase not in (None, feed.phase):
+            raise invalid_config_error(
+                f"The feed {feed.name} on chain {feed.chain_id} accepts only phase number {feed.connected_phase}, and "
+                f"{definition.phases[feed.phase].name!r} is now number {feed.phase}. Restore the order of the phases, "
+                f'or add "{feed.address}" to the feed\'s `replaces` and run `hourglass release publish`.'
+            )
+    for text in describe_unreadable_chains(payer, feeds):
+        payer.progress.note(text)
+    definition = with_feeds(definition, feeds)
+    await warn_about_consumer_changes(payer, definition, search_destinations)
+    return definition
+
+
+def _project_of(workflow: Workflow) -> Path | None:
+    """Return the project that contains one of the workflow's handlers. Raises ConfigError(UNTRUSTED_FILE)."""
+    for phase in workflow.phases:
+        code = getattr(inspect.unwrap(phase.handler), "__code__", None)
+        if code and (file := Path(code.co_filename)).is_file() and (folder := find_project(file.resolve())):
+            return folder
+    return None
 
 
 async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> WorkflowDefinition:
@@ -121,11 +180,14 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
             return restored
         current = latest.definition
         # The chain has no result types, but a phase with a feed has a consumer.
-        connected = {current.phases[index].name for index, _ in await read_consumers(payer, latest)}
+        consumers = await read_consumers(payer, latest, search_destinations=True)
+        connected = {current.phases[index].name for index, _ in consumers}
         feeds = await find_feeds(payer, project, connected, current)
     except ConfigError as error:
         payer.progress.note(f"! The project's `feeds` are not taken into account. {error.detail}")
         return restored
+    for text in describe_unreadable_chains(payer, feeds):
+        payer.progress.note(text)
     # A feed is bound to its phase's index.
     places = {(index, phase.name) for index, phase in enumerate(restored.phases)}
     return with_feeds(
@@ -133,13 +195,15 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
     )
 
 
-async def find_consumer_changes(payer: Payer, definition: WorkflowDefinition) -> list[tuple[int, str]]:
+async def find_consumer_changes(
+    payer: Payer, definition: WorkflowDefinition, search_destinations: bool = False
+) -> list[tuple[int, str]]:
     """Return the chain and a description of each consumer that a registration would disconnect or change."""
     if (latest := await payer.chain.latest_workflow(payer.address, definition.name)) is None:
         return []
     slots, changes = consumer_slots(definition, payer.chain.chain_id), []
     kept = {(chain_id, consumer.account): consumer for (_, chain_id), consumer in slots.items()}
-    for (_, chain_id), current in (await read_consumers(payer, latest)).items():
+    for (_, chain_id), current in (await read_consumers(payer, latest, search_destinations)).items():
         if (wanted := kept.get((chain_id, current.account))) is None:
             text = f"Disconnect {current.account}. It gets no more values of {definition.name}."
         elif wanted.gas_limit != current.gas_limit:
@@ -150,17 +214,26 @@ async def find_consumer_changes(payer: Payer, definition: WorkflowDefinition) ->
     return changes
 
 
-async def warn_about_consumer_changes(payer: Payer, definition: WorkflowDefinition) -> None:
+async def warn_about_consumer_changes(
+    payer: Payer, definition: WorkflowDefinition, search_destinations: bool = False
+) -> None:
     """Report the changes of `find_consumer_changes`, for a command that shows no plan."""
-    for chain_id, text in await find_consumer_changes(payer, definition):
+    for chain_id, text in await find_consumer_changes(payer, definition, search_destinations):
         payer.progress.note(f"! The registration changes a consumer on chain {chain_id}: {text}")
 
 
-async def read_consumers(payer: Payer, version: RegisteredWorkflow) -> dict[tuple[PhaseIndex, int], Consumer]:
-    """Return a version's consumers on the network's chains, by phase and chain ID. Raises ChainError."""
-    if payer.network.chain.deliveries is None:
-        return {}
-    chain_ids = payer.chain.chain_id, *(other.chain_id for other in payer.network.chains)
+async def read_consumers(
+    payer: Payer, version: RegisteredWorkflow, search_destinations: bool = False
+) -> dict[tuple[PhaseIndex, int], Consumer]:
+    """Return a version's consumers by phase and chain ID. Raises ChainError.
+
+    Without `search_destinations`, only the network's chains are read.
+    """
+    chain_ids = [other.chain_id for other in payer.network.chains]
+    if payer.network.chain.deliveries is not None:
+        chain_ids.insert(0, payer.chain.chain_id)
+    if search_destinations:
+        chain_ids += await find_unlisted_destinations(payer, version.workflow_id)
     return {
         (index, chain_id): consumer
         for index in map(PhaseIndex, range(len(version.definition.phases)))
@@ -175,20 +248,38 @@ async def read_consumer(
     """Return the consumer of a version's phase on a chain. Raises ConfigError or ChainError."""
     chain, config = payer.chain, payer.network.chain
     if chain_id == chain.chain_id:
-        return await (await require_deliveries(chain, config)).get_consumer(version.workflow_id, index)
-    reports = await open_reports(chain, config)
-    assert reports is not None, "settings with destination chains always configure the Reports contract"
-    return await reports.get_consumer(version.workflow_id, index, ChainId(chain_id))
+        if deliveries := await open_deliveries(chain, config):
+            return await deliveries.get_consumer(version.workflow_id, index)
+    elif reports := await open_reports(chain, config):
+        return await reports.get_consumer(version.workflow_id, index, ChainId(chain_id))
+    setting = "deliveries" if chain_id == chain.chain_id else "reports"
+    raise invalid_config_error(
+        f"The consumer on chain {chain_id} cannot be read. Set `chain.{setting}` in the network file, or pass "
+        f"`{setting}` to a `Client` that has no such file."
+    )
 
 
-async def _last_connected(payer: Payer, feed: DeclaredFeed, phase: str) -> Address | None:
-    """Search earlier versions too, because a run may have stopped between a registration and its consumers."""
+async def _last_connected(payer: Payer, feed: DeclaredFeed, phase: str) -> tuple[PhaseIndex, Address] | None:
+    """Return the phase index and the address of the feed's latest connection, or None if it needs a successor.
+
+    Earlier versions are searched too, because a run may have stopped between a registration and its consumers.
+    """
+    is_replaced, successor = False, None
     async for version in _versions_newest_first(payer, feed.workflow):
         names = [each.name for each in version.definition.phases]
         # A feed whose phase has moved must be found, so that the move is refused.
         index = PhaseIndex(names.index(phase)) if phase in names else feed.phase
-        if index < len(names) and (found := await read_consumer(payer, version, index, feed.chain_id)):
-            return None if str(found.account) in feed.config.replaces else found.account
+        if index >= len(names) or not (found := await read_consumer(payer, version, index, feed.chain_id)):
+            continue
+        if str(found.account) in feed.config.replaces:
+            # A rollback outside the project restores a replaced feed. The consumer in between is its successor.
+            if successor is not None:
+                return successor
+            is_replaced = True
+        elif not is_replaced:
+            return index, found.account
+        elif successor is None:
+            successor = index, found.account
     return None
 
 

@@ -15,6 +15,7 @@ from hourglass.operations.declared.terms import (
     describe_terms,
     exact_duration,
     find_differences,
+    format_stake,
     naming_settings,
 )
 from hourglass.operations.feeds.policy import (
@@ -31,7 +32,7 @@ from hourglass.operations.project.policies import require_separate_owner
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.phase_arguments import parse_threshold
@@ -177,14 +178,37 @@ class PolicyPlanner:
         if differences:
             raise _immutable_error(subject, differences, [feed])
         self.plan.feeds.append(FeedAddress(feed.name, feed.chain_id, feed.address, policy.address))
+        latest = await self.site.source.chain.latest_workflow(self.version.creator, feed.workflow)
+        if latest is not None and any(map(_is_pushed, latest.definition.phases[feed.phase : feed.phase + 1])):
+            self._warn_unless_pushed(feed)
 
-    async def _plan_feed(self, feed: DeclaredFeed) -> None:
-        design, phase = await self._design(feed, is_new=True), self.version.definition.phases[feed.phase]
-        if phase.is_stream and decode_continuous_metadata(phase.metadata).deliver_when is None:
+    def _warn_unless_pushed(self, feed: DeclaredFeed) -> None:
+        phase = self.version.definition.phases[feed.phase]
+        if phase.is_stream and not _is_pushed(phase):
             self.plan.notes.append(
                 f"! {phase.name!r} has no `deliver_when`, so aggregators will not update the feed {feed.name}. Its "
                 "readers must submit the values."
             )
+
+    async def _check_min_stake(self, design: FeedDesign) -> None:
+        """Raise ConfigError if the policy would reject the deployment, which follows the registration."""
+        min_stake = next((term.value for term in design.terms if term.setting == "min_stake"), None)
+        if min_stake is None:
+            return
+        if self.address is None:
+            rules = choose_rules(await self._terms(), self.version)
+        else:
+            rules = (await TrustPolicy(self.site.target.chain, self.address).state()).rules
+        if min_stake < rules.min_stake:
+            raise invalid_config_error(
+                f"`min_stake` is {format_stake(min_stake)}, and the policy {self.name} needs at least "
+                f"{format_stake(rules.min_stake)}. Raise the feed's `min_stake`."
+            )
+
+    async def _plan_feed(self, feed: DeclaredFeed) -> None:
+        design = await self._design(feed, is_new=True)
+        await self._check_min_stake(design)
+        self._warn_unless_pushed(feed)
 
         async def deploy() -> None:
             assert self.address is not None
@@ -203,6 +227,11 @@ class PolicyPlanner:
             f"Immutable: {describe_terms(design.terms)}."
         )
         self.plan.steps.append(Step(feed.chain_id, text, deploy))
+
+
+def _is_pushed(phase: PhaseDefinition) -> bool:
+    """Return True if the phase is a stream whose feeds aggregators update."""
+    return phase.is_stream and decode_continuous_metadata(phase.metadata).deliver_when is not None
 
 
 def _immutable_error(subject: str, differences: Sequence[str], feeds: Sequence[DeclaredFeed]) -> ConfigError:

@@ -10,6 +10,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ConfigError
 from hourglass.operations.declared.connected import (
     DeclaredFeed,
+    describe_unreadable_chains,
     find_consumer_changes,
     find_feeds,
     warn_about_consumer_changes,
@@ -96,6 +97,8 @@ class Declarations:
             for workflow, definition in zip(self.workflows, self.definitions, strict=True)
             for feed in await find_feeds(payer, project, integer_phases(workflow), definition)
         ]
+        self._check_chains(feeds)
+        plan.notes += describe_unreadable_chains(payer, feeds)
         async with AsyncExitStack() as stack:
             sites: dict[int, Site] = {payer.chain.chain_id: Site(payer, payer)}
             if feeds or project.funding.gas or project.funding.gas_by_chain:
@@ -126,6 +129,17 @@ class Declarations:
                 raise invalid_config_error(
                     f"`feeds.{name}` in {PROJECT}: the network file has no chain {min(unknown)}, only "
                     f"{', '.join(map(str, chains))}. Correct `chains`, or use another network file."
+                )
+
+    def _check_chains(self, feeds: Sequence[DeclaredFeed]) -> None:
+        """Raise ConfigError if the network lacks the chain of an existing feed, whose policy must get each release."""
+        listed = {other.chain_id for other in self.payer.network.chains}
+        for feed in feeds:
+            if feed.destination_id not in (None, *listed):
+                raise invalid_config_error(
+                    f"`feeds.{feed.name}` in {PROJECT}: the feed {feed.address} is connected on chain {feed.chain_id}, "
+                    "which the network file lacks. Add that chain to the network file. To abandon the feed there, "
+                    "list only the other chains in the feed's `chains`."
                 )
 
     async def _version_of(self, definition: WorkflowDefinition) -> RegisteredWorkflow:

@@ -139,15 +139,17 @@ def unknown_contracts() -> Iterator[str]:
             yield f"{PROJECT} has no contract {name!r}, nor has {ADDRESSES}: {advice}"
 
 
-def find_project() -> Path | None:
+def find_project(code: Path | None = None) -> Path | None:
     """Return the root of the project that contains the current folder, or None outside a project.
+
+    If `code` is given, it is a file that has been executed, and the search starts there instead.
 
     Raises ConfigError(UNTRUSTED_FILE) if another user owns the project, because its code would be run.
     """
-    folder = project_folder(Path.cwd())
+    folder = project_folder(Path.cwd() if code is None else code.parent)
     if not (folder / PROJECT).is_file():
         return None
-    require_trusted_owner((folder, folder / PROJECT), allow=folder)
+    require_trusted_owner((folder, folder / PROJECT), allow=folder, beside=code)
     return folder
 
 

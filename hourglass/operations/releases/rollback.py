@@ -15,6 +15,7 @@ from hourglass.operations.declared.connected import (
 )
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project
+from hourglass.operations.registration import find_unlisted_destinations
 from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
 from hourglass.operations.releases.publishing import load_workflows
@@ -76,7 +77,7 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
         for name in versions
     ]
     for definition in definitions:
-        await warn_about_consumer_changes(payer, definition)
+        await warn_about_consumer_changes(payer, definition, search_destinations=True)
         await check_schedules(payer, definition, None, force=options.force)
         await _warn_about_trigger_sources(payer, versions[definition.name], options)
         await announce_restarts(payer, definition)
@@ -128,11 +129,14 @@ async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -
                 return found
         return None
 
+    destinations = dict.fromkeys(other.chain_id for other in network.chains)
+    for workflow_id in ids:
+        destinations |= dict.fromkeys(await find_unlisted_destinations(payer, workflow_id))
     phases = []
     for index, phase in enumerate(definition.phases):
         remote = [
-            await newest(reports.get_consumer, index, destination.chain_id)
-            for destination in network.chains
+            await newest(reports.get_consumer, index, chain_id)
+            for chain_id in destinations
             if reports is not None
         ]
         local = None if deliveries is None else await newest(deliveries.get_consumer, index)

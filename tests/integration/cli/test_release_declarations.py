@@ -20,11 +20,14 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
+from hourglass.client import Client
+from hourglass.client.progress import ClientProgress
 from hourglass.errors import ConfigError
 from hourglass.operations.declared.connected import read_consumer
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
@@ -76,6 +79,7 @@ class Author:
     project: dict[str, Any]
     sent: list[str]
     """The function of each transaction that a key has sent."""
+    source: str = SOURCE
     stops_after: tuple[str, ...] = ()
     """The functions whose transactions interrupt the command."""
 
@@ -91,7 +95,7 @@ class Author:
     def write(self, code: int = 1) -> tuple[str, ...]:
         """Write the project, and return the command that publishes it."""
         (self.folder / "hourglass.yaml").write_text(yaml.safe_dump(self.project))
-        (self.folder / "w.py").write_text(SOURCE.format(code=code))
+        (self.folder / "w.py").write_text(self.source.format(code=code))
         self.sent.clear()
         return "release", "publish", "--force", "--no-wait", "--mirror", self.mirror
 
@@ -103,6 +107,16 @@ class Author:
             await self.publish()
         assert self.sent == []
         return raised.value.detail
+
+    async def connected(self) -> tuple[int, dict[int, str | None]]:
+        """Return the latest version's number, and the consumer of its first phase on each chain."""
+        async with open_silent_payer(load_network(self.user.folder / "network.yaml")) as payer:
+            latest = await payer.chain.latest_workflow(payer.address, "ticker")
+            assert latest is not None
+            found = {
+                chain_id: await read_consumer(payer, latest, PhaseIndex(0), chain_id) for chain_id in CHAINS
+            }
+        return latest.version, {chain_id: each and str(each.account) for chain_id, each in found.items()}
 
     async def gas(self, sponsor: object, chain_id: int) -> tuple[str, str, list[str]]:
         shown = await self.user.ask("gas", "show", str(sponsor), "--chain", str(chain_id))
@@ -307,12 +321,7 @@ async def test_a_rollback_keeps_a_feed_that_is_newer_than_the_release(author: Au
     new = feeds_of(await author.publish(2))
     ran = await author.user.run("release", "rollback", "--force", "--no-wait", "--skip-policies")
     assert ran.exit_code == 0, ran.output
-    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
-        latest = await payer.chain.latest_workflow(payer.address, "ticker")
-        assert latest is not None
-        found = {chain_id: await read_consumer(payer, latest, PhaseIndex(0), chain_id) for chain_id in CHAINS}
-    assert latest.version == 3
-    assert {chain_id: each and str(each.account) for chain_id, each in found.items()} == new
+    assert await author.connected() == (3, new)
 
 
 async def test_the_author_is_warned_about_a_feed_that_would_get_no_values(author: Author) -> None:
@@ -332,3 +341,114 @@ async def test_the_author_is_warned_about_a_feed_that_would_get_no_values(author
     del author.project["feeds"]
     shown = await said()
     assert [address for address in addresses if f"Disconnect {address}" in shown] == addresses
+
+
+ROLLBACK = "release", "rollback", "--force", "--no-wait", "--skip-policies"
+REGISTER = "workflow", "register", "--without-release", "--skip-policies"
+
+
+@pytest.mark.parametrize("has_network_file", [False, True])
+async def test_a_registration_keeps_the_feeds_of_the_workflows_project_or_names_them(
+    author: Author, monkeypatch: pytest.MonkeyPatch, has_network_file: bool
+) -> None:
+    del author.project["funding"]
+    feeds, folder, chain = feeds_of(await author.publish()), author.user.folder, author.user.settings["chain"]
+    monkeypatch.chdir(folder)
+    await author.user.ask(*REGISTER, "project/w.py:ticker")
+    assert await author.connected() == (2, feeds)
+
+    notes: list[str] = []
+    monkeypatch.setattr(ClientProgress, "note", lambda _, text: notes.append(text))
+    contracts = {name: chain[name] for name in ("deliveries", "reports")}
+    plain = Client(chain["rpc_url"], chain["state_machine"], author.account, **contracts)
+    async with Client.from_network(folder / "network.yaml") if has_network_file else plain as client:
+        assert (await client.register(load_workflow("project/w.py:ticker"))).gas_used == 0
+        changed = SOURCE.format(code=1).replace("1d2m", "1d3m")
+        for file in (folder / "project" / "changed.py", folder / "copy.py"):
+            file.write_text(changed)
+        await client.register(workflow := load_workflow("project/changed.py:ticker"))
+        assert await author.connected() == (3, feeds)
+        assert not [text for text in notes if "Disconnect" in text]
+
+        (author.folder / "hourglass.yaml").write_text("feeds: [")
+        with pytest.raises(ConfigError):
+            await client.register(workflow)
+        assert await author.connected() == (3, feeds)
+
+        await client.register(load_workflow("copy.py:ticker"))
+    for address in feeds.values():
+        assert [text for text in notes if text.startswith("! ") and f"Disconnect {address}" in text]
+
+
+async def test_a_registration_refuses_to_move_the_phase_of_a_feed(author: Author) -> None:
+    del author.project["funding"]
+    feeds = feeds_of(await author.publish())
+    earlier = (
+        "@ticker.immediate(**TERMS, timeout=60)\nasync def first(ctx: Context) -> str:\n    return ''\n\n"
+    )
+    moved = SOURCE.format(code=1).replace("@ticker.continuous", f"{earlier}@ticker.continuous")
+    (author.folder / "moved.py").write_text(moved)
+    with pytest.raises(ConfigError, match=feeds[31_337]):
+        await author.user.ask(*REGISTER, "moved.py:ticker")
+    assert await author.connected() == (1, feeds)
+
+
+async def test_a_network_file_that_lacks_a_chain_does_not_drop_its_feed(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    del author.project["funding"]
+    feeds, user = feeds_of(await author.publish()), author.user
+    await user.ask(*author.write(2), "--yes", "--skip-policies")
+    del user.settings["chains"]
+    assert f"{feeds[31_338]} is connected on chain 31338" in await author.refusal()
+
+    # Outside the project, the chain is the only record of the feeds.
+    with monkeypatch.context() as outside:
+        outside.chdir(user.folder)
+        await user.ask(*ROLLBACK)
+    assert await author.connected() == (3, feeds)
+    await user.ask(*REGISTER, "w.py:ticker")
+    assert await author.connected() == (4, feeds)
+
+    reports = user.settings["chain"].pop("reports")
+    assert "Without the address `reports`" in " ".join(
+        (await user.run(*REGISTER, "w.py:ticker")).output.split()
+    )
+    user.settings["chain"]["reports"] = reports
+    author.project["feeds"]["Price"]["chains"] = [31_337]
+    await author.publish()
+    assert await author.connected() == (5, {31_337: feeds[31_337], 31_338: None})
+
+
+async def test_a_successor_is_reconnected_after_a_rollback_outside_the_project(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    del author.project["funding"]
+    old = feeds_of(await author.publish())
+    author.project["feeds"]["Price"] |= {"decimals": 8, "replaces": list(old.values())}
+    new = feeds_of(await author.publish(2))
+    with monkeypatch.context() as outside:
+        outside.chdir(author.user.folder)
+        await author.user.ask(*ROLLBACK)
+    assert await author.connected() == (3, old)
+    await author.user.ask(*author.write(3), "--yes", "--skip-policies")
+    assert await author.connected() == (4, new)
+
+
+async def test_a_successor_that_its_policy_would_reject_is_refused_before_the_old_feed_is_disconnected(
+    author: Author,
+) -> None:
+    del author.project["funding"]
+    old = feeds_of(await author.publish())
+    author.project["feeds"]["Price"] |= {"min_stake": 9, "replaces": list(old.values())}
+    assert "min_stake" in await author.refusal()
+    author.project["feeds"]["Price"]["min_stake"] = 10
+    assert tuple(feeds_of(await author.publish())) == CHAINS
+
+
+async def test_a_release_that_ends_the_updates_of_a_feed_causes_a_warning(author: Author) -> None:
+    del author.project["funding"]
+    await author.publish()
+    author.source = SOURCE.replace(', deliver_when=moved_by("1%", or_older_than="1h")', "")
+    ran = await author.user.run(*author.write())
+    assert "has no `deliver_when`" in " ".join(ran.output.split())

@@ -19,6 +19,7 @@ from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,
+    BlockNumber,
     ChainId,
     PhaseIndex,
     WorkflowId,
@@ -58,14 +59,22 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
 
     async def destinations_of(self, workflow_id: WorkflowId) -> set[ChainId]:
         """Return the chains on which a workflow version has ever had a consumer, from the contract's events."""
-        chain, topics = self.chain, (self.contract.event_topic("RemoteConsumerSet"), workflow_id)
-        read = partial(chain.logs_matching, self.address, topics)
+        chain, destinations = self.chain, set[ChainId]()
+        consumer_set = self.contract.event_topic("RemoteConsumerSet"), workflow_id
+        registered = chain.machine.event_topic("WorkflowRegistered"), workflow_id
+
+        async def read(first: BlockNumber, last: BlockNumber) -> bool:
+            logs = await chain.logs_matching(self.address, consumer_set, first, last)
+            destinations.update(ChainId(int.from_bytes(log.topics[-1], "big")) for log in logs)
+            return bool(await chain.logs_matching(chain.state_machine, registered, first, last))
+
         first, last = await chain.start_block(), (await chain.head()).number
-        return {
-            ChainId(int.from_bytes(log.topics[-1], "big"))
-            async for _, logs in read_in_ranges(read, first, last, size=sparse_search_range_size())
-            for log in logs
-        }
+        ranges = read_in_ranges(read, first, last, newest_first=True, size=sparse_search_range_size())
+        async for _, has_registration in ranges:
+            # A version has no consumer before its registration.
+            if has_registration:
+                break
+        return destinations
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
         """Return the ABI-decoded cross-chain report of a result for the destination chain `chain_id`."""
