@@ -57,6 +57,12 @@ class Launch:
         assert ran.exit_code == 0, ran.output
         return json.loads(ran.stdout)
 
+    async def text(self, *words: str) -> str:
+        """Return what a command shows in a terminal, as one line. Its errors are raised."""
+        ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+        assert ran.exit_code == 0, ran.output
+        return " ".join(ran.output.split())
+
     async def plan(self) -> Any:
         return await self.command("avs", "plan", str(self.file))
 

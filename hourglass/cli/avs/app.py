@@ -141,6 +141,9 @@ def _show_result(
     show_record(
         output, result | {"complete": "yes" if result["complete"] else "no", "sent": len(details["sent"])}
     )
+    for batch in details["batches"]:
+        for caveat in batch["caveats"]:
+            print_note(f"! {Path(batch['file']).name}: {caveat}")
     print_notes(notes)
 
 

@@ -33,6 +33,7 @@ from hourglass.cli.avs.applying import Applier
 from hourglass.cli.avs.files import load_invitation
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError, ConfigError
+from hourglass.operations.safe import simulation
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
@@ -118,6 +119,16 @@ async def test_a_safe_launches_on_two_chains_and_changes_wait_for_the_timelock(l
     await sign_batches(await launch.apply())
     assert str(await launch.view("Guard", network.chain.guard, "guardian")) == OTHER
     assert str(await launch.view("Guard", network.chains[0].guard, "guardian", chain=1)) == OTHER
+
+
+async def test_the_owner_is_shown_that_a_batch_may_not_fit_into_a_transaction(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    launch.edit(owner=str((await RealSafe.deploy(launch.source)).address), chains=[], fees=None)
+    monkeypatch.setattr(simulation, "USABLE_GAS_PERCENT", 1)
+    deployer = launch.file.with_name("deployer.key")
+    shown = await launch.text("avs", "apply", str(launch.file), "-y", f"--key={deployer}")
+    assert f"avs.{SOURCE}.safe.json: The batch needs about" in shown
 
 
 async def test_a_key_that_is_not_the_owners_is_refused_once_it_has_nothing_to_send(launch: Launch) -> None:
