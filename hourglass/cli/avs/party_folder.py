@@ -1,6 +1,6 @@
 """Builds the settings of an aggregator, an author, a guardian or a payer from an invitation and its own endpoints."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -58,7 +58,7 @@ class PartyFolder:
         if given.key_config:
             values["key"] = given.key_config.model_dump(mode="json", exclude_none=True)
         if self.uses_bus:
-            values["bus"] = bus_settings(self.path, invitation) | (before.get("bus") or {})
+            values["bus"] = self._bus(before.get("bus") or {})
         if self.role is not Role.aggregator:
             known = before.get("aggregators") or ()
             values["aggregators"] = list(dict.fromkeys([*known, *invitation.aggregator_urls.values()]))
@@ -73,11 +73,47 @@ class PartyFolder:
         except OSError as error:
             raise invalid_config_error(f"{self.path}: {error.strerror}.") from error
         before = self.read()
-        if self.uses_bus and not before.get("bus"):
+        if self.uses_bus and values["bus"] != before.get("bus"):
             save_bus_files(self.path, self.invitation)
         if values != before:
             # RPC URLs often contain API keys.
             write_text(self.settings_file, HEADER + yaml.safe_dump(values, sort_keys=False), is_secret=True)
+
+    def describe_differences(self, values: dict[str, Any]) -> Iterator[str]:
+        """Yield what saved settings keep although the invitation differs. A file never redirects a party silently."""
+        invitation, remedy = self.invitation, "If the AVS confirms the change, delete"
+        entries = {entry.get("chain_id"): entry for entry in (values["chain"], *values["chains"])}
+        for chain in (invitation.chain, *invitation.chains):
+            own = entries.get(chain.chain_id, {})
+            for name, address in chain.contracts.model_dump(include=SOURCE_ROLES, exclude_none=True).items():
+                if str(own.get(name, address)).lower() != address.lower():
+                    yield (
+                        f"The invitation names {address} as `{name}` on chain {chain.chain_id}, but "
+                        f"{self.settings_file} keeps {own[name]}. {remedy} that setting and join again."
+                    )
+        if not self.uses_bus or (bus := invitation.bus) is None:
+            return
+        authority, kept = (
+            self.path / "authority.pem",
+            f"but {self.settings_file} keeps its own. {remedy} `bus`",
+        )
+        if values["bus"]["url"] != bus.url:
+            yield f"The invitation names the bus {bus.url}, {kept} and join again."
+        if (
+            bus.ca_certificate
+            and authority.is_file()
+            and authority.read_bytes() != bus.ca_certificate.encode()
+        ):
+            yield f"The invitation has another CA certificate for the bus, {kept} and join again."
+
+    def _bus(self, before: dict[str, Any]) -> dict[str, Any]:
+        invited = bus_settings(self.path, self.invitation)
+        if "url" not in before:
+            return invited | before
+        # The bus's certificate authority may come into being after the first invitation.
+        if before["url"] == invited.get("url") and invited.get("tls"):
+            return before | {"tls": invited["tls"] | (before.get("tls") or {})}
+        return before
 
     def _source(self, before: dict[str, Any], given: Given) -> dict[str, Any]:
         source, stake = self.invitation.chain, self.invitation.stake_chain

@@ -17,6 +17,8 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.avs.join_run import verify_state_machine
 from hourglass.cli.avs.operator_folder import Given
 from hourglass.cli.avs.party_folder import PartyFolder
+from hourglass.cli.common.screen import print_note
+from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.settings.loading import check_settings
@@ -41,12 +43,19 @@ async def join_as_party(
     )
     async with EvmChain.connect(config.chain, monotonic=True) as source:
         await verify_state_machine(source, home.invitation)
-        judge = await _find_judge(source, home.invitation)
+        judges = await _find_judges(source, home.invitation)
         is_listed = account is None or await _is_listed(source, role, account)
     for destination in config.chains:
         async with open_remote_deliveries(destination.to_chain_config()) as remote:
             await remote.read_config()
-    home.save(({"judge": str(judge)} if judge else {}) | values)
+    home.save(({"judge": str(judges[0])} if judges else {}) | values)
+    for difference in home.describe_differences(values):
+        print_note(sanitize_for_terminal(f"! {difference}"))
+    if judges and config.judge and Address.parse(config.judge) not in judges:
+        print_note(
+            f"! The AVS's slasher does not trust the judge {config.judge}. Delete `judge` from the settings, and join "
+            "again."
+        )
     seed_file = config.bus.nkey_seed_file if home.uses_bus and config.bus else None
     bus_key, request = seed_file and public_key(seed_file), None
     if account and bus_key:
@@ -55,7 +64,9 @@ async def join_as_party(
     setting = "aggregators" if role is Role.aggregator else "creators"
     admission = {
         "for": "admission",
-        "detail": f"Ask the owner to apply an AVS file with {account} in `{setting}`.",
+        # Before the owner's first operation, EigenLayer has no slasher that could name the judge.
+        "detail": f"Ask the owner to apply an AVS file with {account} in `{setting}`. Then run this command again, "
+        "which completes the settings.",
     }
     return {
         "role": role.value,
@@ -95,11 +106,11 @@ async def _is_listed(source: EvmChain, role: Role, account: Address) -> bool:
     return True
 
 
-async def _find_judge(source: EvmChain, invitation: Invitation) -> Address | None:
-    """Return the judge that EigenLayer's slasher trusts. Only a state machine on the stake chain has one."""
+async def _find_judges(source: EvmChain, invitation: Invitation) -> list[Address]:
+    """Return the judges that EigenLayer's slashers trust. Only a state machine on the stake chain has any."""
     stake = invitation.stake_chain
     if stake.chain_id != source.chain_id:
-        return None
+        return []
     core = stake.eigenlayer.allocation_manager, stake.eigenlayer.key_registrar
     manager, registrar = (Address.parse(str(address)) for address in core)
     scope, avs = await SlashingScope.find(source, source, manager, registrar), Address.parse(invitation.avs)
@@ -107,4 +118,4 @@ async def _find_judge(source: EvmChain, invitation: Invitation) -> Address | Non
         entry.id: await read_exposures(scope, OperatorSetId(avs, entry.id))
         for entry in invitation.operator_sets
     }
-    return next(iter(list_judges(exposures)), None)
+    return list_judges(exposures)

@@ -114,3 +114,58 @@ async def test_a_wrong_option_or_a_lost_authority_is_refused_before_anything_is_
     with pytest.raises(ConfigError, match="already deployed"):
         await launch.apply()
     assert not (tmp_path / "bus").exists()
+
+
+async def test_a_later_invitation_completes_the_bus_and_each_kept_difference_is_reported(
+    launch: Launch, tmp_path: Path
+) -> None:
+    file, home = tmp_path / "invitation.yaml", tmp_path / "aggregator-1"
+    invited = yaml.safe_load(file.read_text())
+    settings, authority = home / "aggregator.yaml", home / "authority.pem"
+
+    async def join_with(**changes: Any) -> str:
+        file.write_text(yaml.safe_dump(invited | changes))
+        options = "--as=aggregator", f"--folder={home}", key(launch, home.name), *endpoints(launch)
+        return await launch.text("avs", "join", str(file), *options)
+
+    for earlier_bus in (None, {"url": invited["bus"]["url"]}):
+        settings.unlink(missing_ok=True)
+        authority.unlink(missing_ok=True)
+        await join_with(bus=earlier_bus)
+        assert "keeps" not in await join_with()
+        assert load_settings(settings, AggregatorConfig).bus.tls.ca_file == authority
+        assert authority.read_text() == invited["bus"]["ca_certificate"]
+
+    other, (destination,) = launch.address("payer"), invited["chains"]
+    settings.write_text(yaml.safe_dump(yaml.safe_load(settings.read_text()) | {"judge": other}))
+    before = settings.read_text(), authority.read_text(), (home / "bus.nk").read_text()
+    shown = await join_with(
+        chain=invited["chain"] | {"contracts": invited["chain"]["contracts"] | {"schedules": other}},
+        chains=[destination | {"contracts": destination["contracts"] | {"guard": other}}],
+        bus={"url": "tls://bus.example.org:4222", "ca_certificate": 2 * before[1]},
+    )
+    assert before == (settings.read_text(), authority.read_text(), (home / "bus.nk").read_text())
+    for difference in (
+        f"names {other} as `schedules` on chain 31337",
+        f"names {other} as `guard` on chain 31338",
+        "names the bus tls://bus.example.org:4222",
+        "has another CA certificate",
+        f"does not trust the judge {other}",
+    ):
+        assert difference in shown
+
+
+async def test_an_aggregator_that_joins_before_the_owner_has_signed_is_told_to_join_again(
+    tmp_path: Path,
+) -> None:
+    async with start_launch(tmp_path, has_all_parties=True) as launch:
+        assert not (await launch.apply())["complete"]
+        home = tmp_path / "aggregator-1"
+        options = "--as=aggregator", f"--folder={home}", key(launch, home.name), *endpoints(launch)
+        words = "avs", "join", str(tmp_path / "invitation.yaml"), *options
+        early = await launch.text(*words)
+        assert load_network(home / "aggregator.yaml").judge is None
+        assert "run this command again" in early
+        await launch.apply("owner")
+        assert "run this command again" not in await launch.text(*words)
+        assert load_network(home / "aggregator.yaml").judge == load_network(tmp_path / "network.yaml").judge
