@@ -63,7 +63,7 @@ PerDayOption = Annotated[
     str | None,
     typer.Option(
         help="The maximum ether to spend per day (UTC). Default for a new schedule: a tenth of the deposit, "
-        "or eight starts of a stream with `until` if that is more."
+        "but at least two starts on a network with fees, and eight starts of a stream with `until`."
     ),
 ]
 MaxGasPriceOption = Annotated[
