@@ -106,9 +106,12 @@ nav:
           - developers/streams.md
       - More guides:
           - developers/trust-policies.md
+          - developers/deliveries.md
+          - developers/python-client.md
           - developers/keyed-streams.md
           - developers/stream-api.md
           - developers/other-chains.md
+          - developers/unguarded-consumers.md
   - Own an AVS:
       - Path to production:
           - developers/launch.md

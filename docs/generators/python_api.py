@@ -129,7 +129,7 @@ SECTIONS = (
 INTRODUCTION = """\
 This page documents the classes and functions for defining workflows, testing them, and using them from applications.
 [Trigger conditions](triggers.md) and [built-in reducers](reducers.md) have their own pages. For an introduction, see
-[Write a workflow](../developers/write-a-workflow.md) and [Act on results](../developers/act-on-results.md).
+[Write a workflow](../developers/write-a-workflow.md) and [Use the Python client](../developers/python-client.md).
 
 In the examples, `workflow` and `oracle` are `Workflow` objects, and names such as `fetch_price` and `token` stand for
 your own code and addresses. `DefinitionError`, `ConfigError`, `ChainError` and `ExecutionError` are defined in

@@ -1,4 +1,4 @@
-"""The guide docs/developers/act-on-results.md, followed from its first line to its last on one local network."""
+"""The guide docs/developers/act-on-results.md and the three pages that continue it, followed on one local network."""
 
 import asyncio
 import os
@@ -20,10 +20,25 @@ from guides import ROOT, blocks
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network, load_paying_account
 
-GUIDE = ROOT / "docs" / "developers" / "act-on-results.md"
+GUIDE, DELIVERIES, CLIENT, UNGUARDED = PAGES = [
+    ROOT / "docs" / "developers" / f"{name}.md"
+    for name in ("act-on-results", "deliveries", "python-client", "unguarded-consumers")
+]
+OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
+REGISTER, EXECUTE = "hourglass workflow register prices.py", "hourglass workflow execute prices"
 NAMED = re.compile(r"(?:#|//) (\w+\.\w+)\n")
 SERVED = ("prices.py", "checked.py")
 CONTRACTS = Path(__file__).parent / "contracts"
+ALARM = """
+from hourglass import Context, Workflow
+
+alarm = Workflow("alarm")
+
+
+@alarm.immediate(operator_set=1, threshold="66.67%", timeout=60)
+async def check(ctx: Context) -> bool:
+    return True
+"""
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # A dozen commands, each a process of its own.
 
 
@@ -39,7 +54,16 @@ class Reader:
     @contextmanager
     def running(self, line: str, address: str = "0x…") -> Iterator[subprocess.Popen[str]]:
         """A command as it stands in the guide. `address`: what the reader puts in the place of 0x…"""
-        told = line.replace("0x…", address).replace("http://127.0.0.1:…", self.chain["rpc_url"])
+        told = line
+        for placeholder, value in {
+            "0x…": address,
+            "http://127.0.0.1:…": self.chain["rpc_url"],
+            "RPC_URL": self.chain["rpc_url"],
+            "DELIVERIES": self.chain["deliveries"],
+            "CREATOR": self.author.account,
+            "OWNER": OWNER,
+        }.items():
+            told = told.replace(placeholder, value)
         tools = f"{Path(sys.executable).parent}:{forge().parent}"
         with subprocess.Popen(
             ["bash", "-c", f"exec {told}"],
@@ -66,52 +90,87 @@ class Reader:
         assert old in text
         self.shell.file(name, text.replace(old, new))
 
+    def restore_workflow(self) -> None:
+        """Remove the consumer that an earlier test has added to `prices.py`."""
+        self.shell.file("prices.py", blocks(GUIDE, "python")[0])
 
-def commands() -> list[str]:
-    """Of the guide, in order, each on one line."""
-    return [line for block in blocks(GUIDE, "sh") for line in block.replace("\\\n", "").splitlines()]
+    def deliver_to(self, consumer: str) -> None:
+        """Edit `prices.py` as the guide shows."""
+        self.restore_workflow()
+        (edited,) = blocks(GUIDE, "text")
+        argument = edited.partition("…, ")[2].strip().replace("0x…", consumer)
+        self.change("prices.py", "\n)\n", f", {argument}\n")
+
+
+def commands(page: Path) -> list[str]:
+    """Return a page's commands in order, each on one line."""
+    return [line for block in blocks(page, "sh") for line in block.replace("\\\n", "").splitlines()]
 
 
 @pytest.fixture(scope="module")
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
     folder = tmp_path_factory.mktemp("empty")
-    for block in (*blocks(GUIDE, "python"), *blocks(GUIDE, "solidity")):
-        if f"compile-only\n{block}" in GUIDE.read_text("utf-8"):
-            continue  # A fragment. tests/integration/client/test_service.py runs its calls.
-        named = NAMED.match(block)
-        assert named is not None, f"a reader does not know where to save this:\n{block}"
-        (folder / named[1]).write_text(block, "utf-8")
+    for page in PAGES:
+        for block in (*blocks(page, "python"), *blocks(page, "solidity")):
+            if f"compile-only\n{block}" in page.read_text("utf-8"):
+                continue  # A fragment. tests/integration/client/test_service.py runs its calls.
+            named = NAMED.match(block)
+            assert named is not None, f"a reader does not know where to save this:\n{block}"
+            (folder / named[1]).write_text(block, "utf-8")
     with local_network(folder, *SERVED, operators=1) as shell:
         chain = yaml.safe_load(shell.network_file.read_text("utf-8"))["chain"]
         yield Reader(shell, Author(chain["rpc_url"]), chain)
 
 
-def test_the_guide_does_what_it_says(reader: Reader) -> None:
-    """Its commands in their order, which this test would miss if one were added or left out."""
-    lines = [line for line in commands() if not line.startswith("hourglass fees")]
-    serve, feed, register, execute, look, guard, starter, install, create, again, ask, follow = lines
+def test_the_guide_delivers_a_price_to_a_guarded_consumer_and_a_guarded_feed(reader: Reader) -> None:
+    serve, register, deploy_policy, install, create, again, execute, look, deploy_feed = commands(GUIDE)
     assert serve == f"hourglass dev --workflow {SERVED[0]}"
+    assert reader.author.account in GUIDE.read_text("utf-8")
 
-    price_feed = address_in(reader.run(feed))
-    (edited,) = blocks(GUIDE, "text")
-    before = next(line for line in blocks(GUIDE, "python")[0].splitlines() if line.startswith("@"))
-    reader.change("prices.py", before, edited.strip().replace("0x…", price_feed))
+    reader.restore_workflow()
     reader.run(register)
+    policy = address_in(reader.run(deploy_policy), "policy")
+    reader.run(install)
+    board = address_in(reader.run(create.replace("POLICY", policy)), "Deployed to:")
+    reader.deliver_to(board)
+    reader.run(again)
     assert "COMPLETED" in reader.run(execute)
-    until("the price", lambda: "5001.00" in reader.run(look, price_feed))
+    until("the price in the consumer", lambda: reader.author.read(board, "cents()") == 500_100)
+    shown = reader.run(look, board)
+    assert policy in shown
+
+    feed = address_in(reader.run(deploy_feed.replace("POLICY", policy)))
+    reader.deliver_to(feed)
+    reader.run(again)
+    reader.run(execute)
+    until("the price in the feed", lambda: "5001.00" in reader.run(look, feed))
+
+
+def test_the_unguarded_consumers_deploy_and_receive_a_price(reader: Reader) -> None:
+    deploy_feed, fixed_call, starter, install, create = commands(UNGUARDED)
+    reader.restore_workflow()
+    feed = address_in(reader.run(deploy_feed))
+    reader.deliver_to(feed)
+    reader.run(REGISTER)
+    reader.run(EXECUTE)
+    until("the price in the feed", lambda: reader.author.read(feed, "latestAnswer()") == 500_100)
 
     vault = reader.author.create(reader.shell.folder, f"{CONTRACTS}/Vault.sol:Vault")
-    assert f"call pause() on {vault}" in reader.run(guard, vault)
+    assert f"call pause() on {vault}" in reader.run(fixed_call, vault)
     address_in(reader.run(starter))
 
     reader.run(install)
-    own = address_in(reader.run(create, reader.chain["deliveries"]))
-    reader.change("prices.py", price_feed, own)
-    reader.run(register)
-    reader.run(execute)
-    until("the price in a contract of one's own", lambda: reader.author.read(own, "price()") == 500_100)
+    own = address_in(reader.run(create, reader.chain["deliveries"]), "Deployed to:")
+    reader.deliver_to(own)
+    reader.run(REGISTER)
+    reader.run(EXECUTE)
+    until("the price in the consumer", lambda: reader.author.read(own, "price()") == 500_100)
 
-    assert again.startswith(register)
+
+def test_the_client_programs_execute_a_workflow_and_follow_its_results(reader: Reader) -> None:
+    register, ask, follow = commands(CLIENT)
+    reader.restore_workflow()
+    reader.run(register)
     assert reader.run(ask, reader.chain["state_machine"]) == "500100\n"
     with reader.running(follow, reader.chain["state_machine"]) as following:
         assert following.stdout is not None
@@ -120,11 +179,26 @@ def test_the_guide_does_what_it_says(reader: Reader) -> None:
         assert following.stdout.readline() == "ETH/USD 500100\n"
 
 
+def test_a_guarded_fixed_call_deploys_for_a_registered_alarm(reader: Reader) -> None:
+    fixed_call, *_ = commands(DELIVERIES)
+    reader.shell.file("alarm.py", ALARM)
+    reader.run("hourglass workflow register alarm.py")
+    policy = address_in(reader.run("hourglass deploy policy alarm --owner OWNER --delay 2d"), "policy")
+    vault = reader.author.create(reader.shell.folder, f"{CONTRACTS}/Vault.sol:Vault")
+    printed = reader.run(fixed_call.replace("POLICY", policy), vault)
+    assert f"call pause() on {vault}" in printed
+    assert reader.author.read(address_in(printed), "policy()") == int(policy, 16)
+
+
 def test_a_phase_of_the_guide_waits_for_a_delivery(reader: Reader) -> None:
-    (mentioned,) = re.findall(r"`(hourglass deploy price-feed checked\.py[^`]*)`", GUIDE.read_text("utf-8"))
-    made = address_in(reader.run(mentioned))
-    reader.change("checked.py", "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", made)
-    reader.shell.ask("workflow", "register", "checked.py")
+    _, register, deploy_policy, deploy_feed = (
+        line for line in commands(DELIVERIES) if not line.startswith("hourglass fees")
+    )
+    reader.run(register)
+    policy = address_in(reader.run(deploy_policy), "policy")
+    feed = address_in(reader.run(deploy_feed.replace("POLICY", policy)))
+    reader.change("checked.py", "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", feed)
+    reader.run(register)
     assert reader.shell.ask("workflow", "execute", "update-then-validate")["status"] == "COMPLETED"
 
 
@@ -132,12 +206,14 @@ async def test_the_guide_s_reader_pays_for_deliveries_where_there_is_a_fee_vault
     config = load_network(reader.shell.network_file)
     async with EvmChain.connect(config.chain) as chain:
         await open_vault(chain, load_paying_account(config))
-    said = [await asyncio.to_thread(reader.run, line) for line in commands() if "hourglass fees" in line]
+    said = [
+        await asyncio.to_thread(reader.run, line) for line in commands(DELIVERIES) if "hourglass fees" in line
+    ]
     assert "0.02 ETH" in said[-1]
 
 
-def address_in(printed: str) -> str:
+def address_in(printed: str, label: str = "consumer") -> str:
     """Of the contract that a command has deployed."""
-    found = re.search(r"^(?:consumer|Deployed to:) +(0x\w{40})$", printed, re.MULTILINE)
+    found = re.search(rf"^{label} +(0x\w{{40}})$", printed, re.MULTILINE)
     assert found is not None, printed
     return found[1]

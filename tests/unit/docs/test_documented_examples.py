@@ -34,7 +34,10 @@ from hourglass.operations.project.templates import write_project
 ROOT = Path(__file__).parents[3]
 PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
 GUIDES = ROOT / "docs" / "developers"
-CONTINUES = {GUIDES / "test-a-workflow.md": GUIDES / "write-a-workflow.md"}
+CONTINUES = {
+    GUIDES / "test-a-workflow.md": GUIDES / "write-a-workflow.md",
+    GUIDES / "python-client.md": GUIDES / "act-on-results.md",
+}
 """Maps a page to the earlier page whose code it uses."""
 BLOCK = re.compile(r"^ *```([^\n]+)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"# (\w+)\.py\n")
