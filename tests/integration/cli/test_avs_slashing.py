@@ -705,7 +705,7 @@ async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(launch:
     await release.write_avs_file(launch)
     assert "slashing" not in launch.settings()
     async with start_drill(launch, {"curve": "ecdsa"}, release) as drill:
-        invitation = (folder / "invitation.yaml").read_text()
+        invitation = yaml.safe_load((folder / "invitation.yaml").read_text())
         joining = "avs", "join", str(folder / "invitation.yaml"), "-y", "--folder", str(folder / "operator")
         first_run = "--rpc-url", launch.source.rpc_url, "--key", str(folder / "operator-5.key")
         assert (
@@ -717,7 +717,7 @@ async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(launch:
         assert waits(await launch.settle()) == [(31_337, "slasher")]
         kept = load_avs(launch.file)[1].of_chain(launch.source.chain_id).contracts
         assert {role: Address.parse(getattr(kept, role)) for role in drill.contracts} == drill.contracts
-        assert (folder / "invitation.yaml").read_text() == invitation
+        assert yaml.safe_load((folder / "invitation.yaml").read_text()) == invitation
         judge, operator = load_network(folder / "network.yaml").judge, launch.address("operator-5")
         answer = await launch.command(*joining)
         assert "50% of it is slashed if anyone proves double-signing" in answer["slashing"]
