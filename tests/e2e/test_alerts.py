@@ -38,8 +38,13 @@ async def test_a_webhook_hears_of_a_silent_operator_an_empty_account_and_a_lost_
 
         await silent.process.start()
         await set_balance(play, ETHER)
-        await play.until_ended(await play.execute(spec))
-        await until_told(play, pager, "resolved", SILENT)
+
+        async def is_heard_again() -> bool:
+            # The quorum does not wait for this operator, so it can miss any one phase.
+            await play.until_ended(await play.execute(spec))
+            return pager.told(SILENT)[-1][0] == "resolved"
+
+        await play.until(f"{SILENT} to be resolved", is_heard_again)
         await until_told(play, pager, "resolved", POOR)
 
         await play.network.nats.kill()
