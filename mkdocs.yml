@@ -170,6 +170,7 @@ nav:
           - reference/commands.md
           - reference/configuration.md
           - reference/avs-file.md
+          - reference/avs-apply.md
           - reference/avs-checks.md
           - reference/safe-batches.md
           - reference/bus.md
