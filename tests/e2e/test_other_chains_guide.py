@@ -4,34 +4,44 @@ import re
 from pathlib import Path
 
 import pytest
-from commands import local_network, until
+from commands import Shell, local_network, until
 from guides import blocks, done
 
 GUIDE = "docs/developers/other-chains.md"
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # Seven commands, each a process of its own.
+OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # Ten commands, each a process of its own.
+
+
+def deploy(shell: Shell, line: str, label: str) -> str:
+    """Run a command, and return the address that it prints with this label."""
+    printed = done(shell, line)
+    found = re.search(rf"^{label} +(0x\w{{40}})$", printed, re.MULTILINE)
+    assert found is not None, printed
+    return found[1]
 
 
 def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
     serve, *lines = [line for block in blocks(GUIDE, "sh") for line in block.splitlines()]
     assert serve == "hourglass dev --chains 2 --workflow prices.py"
-    deploy_here, deploy_there, register, execute, look_here, look_there = lines
+    register, policy_here, policy_there, feed_here, feed_there, again, execute, look_here, look_there = lines
     (program,), (edited,) = blocks(GUIDE, "python"), blocks(GUIDE, "text")
     (tmp_path / "prices.py").write_text(program, "utf-8")
     with local_network(tmp_path, "prices.py", operators=3, chains=2) as shell:
-        feeds = []
-        for line in (deploy_here, deploy_there):
-            found = re.search(r"^consumer +(0x\w{40})$", done(shell, line), re.MULTILINE)
-            assert found is not None
-            feeds.append(found[1])
+        done(shell, register)
+        policies = [
+            deploy(shell, line.replace("OWNER", OWNER), "policy") for line in (policy_here, policy_there)
+        ]
+        feeds = [
+            deploy(shell, line.replace("POLICY", policy), "consumer")
+            for line, policy in zip((feed_here, feed_there), policies, strict=True)
+        ]
 
         named = re.search(r"deliver_to=.*\]", edited)
         assert named is not None
         argument = named[0].replace("0x…", feeds[0], 1).replace("0x…", feeds[1], 1)
-        changed = program.replace(
-            "reduce=stake_weighted_median)", f"reduce=stake_weighted_median, {argument})"
-        )
+        changed = program.replace("\n)\n", f", {argument}\n)\n")
         shell.file("prices.py", changed.replace("import Context", "import Consumer, Context"))
-        done(shell, register)
+        done(shell, again)
         assert "COMPLETED" in done(shell, execute)
         for line, feed in zip((look_here, look_there), feeds, strict=True):
             until(f"the price at {feed}", lambda line=line, feed=feed: "5001.00" in done(shell, line, feed))
