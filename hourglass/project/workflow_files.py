@@ -132,7 +132,11 @@ def _select_workflow(module: ModuleType, location: str, name: str) -> Workflow:
         return next(iter(found.values()))
     if not name and found:
         choice = " or ".join(f"{location}:{candidate}" for candidate in found)
-        raise ConfigError(Reason.UNKNOWN_NAME, f"{location} has several workflows: write {choice}.")
+        raise ConfigError(
+            Reason.UNKNOWN_NAME,
+            f"{location} has several workflows: write {choice}. In a project, list each one under `workflows` in "
+            "hourglass.yaml.",
+        )
     if name not in found:
         wanted = f"workflow {name!r}; it has {', '.join(found) or 'none'}" if name else "workflow"
         raise ConfigError(Reason.UNKNOWN_NAME, f"{location} has no {wanted}.")

@@ -101,7 +101,9 @@ async def find_members(
             )
     if unknown_nodes := sorted(keys.keys() - plans.keys()):
         raise unknown_name_error(
-            f"--public-key {unknown_nodes[0]}: unknown node; expected one of {', '.join(sorted(plans))}."
+            f"--public-key {unknown_nodes[0]}: unknown node; expected one of {', '.join(sorted(plans))}. "
+            "The key of an operator that has just joined is accepted once an operator table lists the operator: run "
+            "this command again after EigenLayer's next table update."
         )
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
 

@@ -37,7 +37,8 @@ def test_a_file_with_one_workflow_needs_no_name(tmp_path: Path) -> None:
 def test_of_several_workflows_one_is_to_be_named(tmp_path: Path) -> None:
     path = module(tmp_path, 'a = Workflow("a")\nb = Workflow("b")\n')
     with pytest.raises(
-        ConfigError, match=r"has several workflows: write .*workflow\.py:a or .*workflow\.py:b"
+        ConfigError,
+        match=r"has several workflows: write .*workflow\.py:a or .*workflow\.py:b.* hourglass\.yaml",
     ):
         load_workflow(path)
     with pytest.raises(ConfigError, match="it has a, b"):

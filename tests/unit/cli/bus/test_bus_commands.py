@@ -268,6 +268,12 @@ def test_what_cannot_be_is_said(tmp_path: Path, options: tuple[str, ...], said: 
         answer("init", str(tmp_path), *NAMED, *options)
 
 
+def test_a_key_of_an_operator_outside_the_table_is_rejected_with_the_remedy(tmp_path: Path) -> None:
+    key = answer("key", str(tmp_path / "bus.nk"))["public key"]
+    with pytest.raises(ConfigError, match=rf"expected one of {AGENT}.* next table update"):
+        answer("init", str(tmp_path / "bus"), *NAMED, "--public-key", f"agent-{'bb' * 20}={key}")
+
+
 @pytest.mark.parametrize("typed", ["{seed}", "{seed}={agent}", "{seed}={public}", "{agent}={seed}"])
 def test_a_seed_that_is_typed_for_a_public_key_is_not_repeated(tmp_path: Path, typed: str) -> None:
     """Errors end in logs, and in questions to others."""
