@@ -3,7 +3,7 @@
 Lazy imports let a command start without loading other commands' dependencies, and keep shell completion fast.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from functools import cache
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -21,7 +21,7 @@ class CommandEntry(NamedTuple):
     target: str
     """The function or Typer app, as `module:attribute`."""
     summary: str
-    """The command's one-line description in `hourglass --help`.
+    """The command's one-line description in help pages.
 
     If `target` is a function, this text must equal the first paragraph of the function's docstring.
     """
@@ -188,8 +188,16 @@ SECTIONS = {
         ),
     },
 }
-"""The commands, grouped by the kind of user that needs them. `hourglass --help` lists them in this order."""
+"""The commands, grouped by the kind of user that needs them."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
+EVERYDAY_COMMANDS = {
+    "Build a service": ("new", "dev", "workflow", "release", "schedule"),
+    "Use results": ("solidity", "deploy", "consumer", "stream"),
+    "Own an AVS": ("avs", "guardian", "bus", "aggregator"),
+    "Operate a node (start with `avs join`)": ("agent", "health", "doctor"),
+    "Follow executions and fees": ("status", "why", "fees"),
+}
+"""The commands that `hourglass --help` describes, by role. It lists only the names of the others."""
 DEVTOOLS = "hourglass.devtools"
 """The developer tools package, which an installation may omit."""
 
@@ -225,6 +233,15 @@ def _load_command(name: str, entry: CommandEntry) -> Any:
     return typer.main.get_group(wrapper).commands[name]
 
 
+def _list_other_commands(described: Container[str]) -> str:
+    """Return the end of the root help page, with a paragraph of command names for each section."""
+    sections = (
+        f"{title}: {', '.join(name for name in section if name not in described)}"
+        for title, section in SECTIONS.items()
+    )
+    return "\n\n".join(("More commands. `hourglass COMMAND --help` describes each one.", *sections))
+
+
 class RootGroup(Group):
     """The root command group of the `hourglass` CLI."""
 
@@ -246,13 +263,14 @@ class RootGroup(Group):
         return command
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        """List the commands by section, without importing them."""
+        """Describe each role's everyday commands and name the others, without importing any."""
         lazy_commands = self.commands
         self.commands = {
-            name: TyperCommand(name, help=entry.summary, rich_help_panel=title)
-            for title, section in SECTIONS.items()
-            for name, entry in section.items()
+            name: TyperCommand(name, help=COMMANDS[name].summary, rich_help_panel=role)
+            for role, names in EVERYDAY_COMMANDS.items()
+            for name in names
         }
+        self.epilog = _list_other_commands(described=self.commands)
         try:
             super().format_help(ctx, formatter)
         finally:

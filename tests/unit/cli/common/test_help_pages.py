@@ -11,7 +11,7 @@ import typer
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.commands import SECTIONS
+from hourglass.cli.commands import COMMANDS, EVERYDAY_COMMANDS
 from hourglass.cli.common.help_pages import Command, Group
 
 
@@ -55,11 +55,26 @@ def test_paragraphs_are_reflowed_and_lists_keep_their_lines() -> None:
     assert lines[start + 1 : start + 6] == ["- an item", "- another", "", "an example", "of two lines"]
 
 
-def test_root_help_lists_each_command_in_its_section() -> None:
+def test_root_help_describes_a_few_commands_for_each_role() -> None:
     page = CliRunner().invoke(app, ["--help"]).stdout
     panels = re.findall(r"[╭┌]─ (.+?) ─(.*?)[╰└]", page, re.DOTALL)
     listed = [(title, re.findall(r"^│ (\w+)", body, re.MULTILINE)) for title, body in panels]
-    assert listed == [("Options", []), *((title, list(section)) for title, section in SECTIONS.items())]
+    assert listed == [("Options", []), *((role, list(names)) for role, names in EVERYDAY_COMMANDS.items())]
+    assert all(len(names) <= 5 for _, names in listed)
+
+
+def test_root_help_names_every_other_command_once_after_the_everyday_ones() -> None:
+    everyday, _, others = CliRunner().invoke(app, ["--help"]).stdout.partition("More commands.")
+    described = re.findall(r"^│ (\w+)", everyday, re.MULTILINE)
+    named = re.findall(r"[:,]\s+([a-z]+)", others)
+    assert sorted(described + named) == sorted(COMMANDS)
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_every_command_has_its_own_help_page(command: str) -> None:
+    result = CliRunner().invoke(app, [command, "--help"])
+    assert result.exit_code == 0
+    assert f"hourglass {command} " in result.stdout
 
 
 WITHOUT_DEVTOOLS = """
