@@ -27,6 +27,7 @@ FIELD = "@"
 WRITERS = ("echo", "print", "write")
 PASS_THROUGH = ("dumps", "run", "list", "tuple", "sorted", "reversed", "next", "filter", "cast")
 MUTATORS = ("append", "extend", "insert", "update")
+DEVTOOLS = "hourglass.devtools"
 Definition = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -249,9 +250,12 @@ class _Flow:
         name, owner = call.attr, self.instances.get(getattr(call.value, "id", ""))
         if owner is not None:
             return [method] if (method := _plain_function(getattr(owner, name, None))) else []
+        # The product never imports the developer tools, although their methods may have the same names.
+        is_tool = self.names["__name__"].startswith(DEVTOOLS)
         return [
             method
             for method in _methods().get(name, ())
+            if is_tool or not method.__module__.startswith(DEVTOOLS)
             if method.__qualname__.partition(".")[0] in self.names
             or "dict[str, " in str(method.__annotations__.get("return"))
             or is_typeddict(method.__annotations__.get("return"))
