@@ -8,6 +8,7 @@ import asyncio
 import logging
 import shutil
 import subprocess
+import time
 from pathlib import Path
 
 from console.browser import DESK, PHONE, chromium, launched
@@ -15,6 +16,7 @@ from console.scene import HELD, Scene, scene
 from playwright.async_api import Browser
 
 from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.testing.fakes.chain.ledger import GENESIS_TIME
 
 FOLDER = Path(__file__).parents[2] / "docs" / "images"
 PAIRS = (b"ETH/USD", b"BTC/USD", b"LINK/USD", b"ETH/EUR", b"BTC/USD", b"ETH/USD")
@@ -38,6 +40,9 @@ async def _take(browser: Browser, name: str, url: str, viewport: dict[str, int],
 
 
 async def _take_all(shown: Scene, browser: Browser) -> None:
+    shown.network.ledger.advance(
+        int(time.time()) - GENESIS_TIME
+    )  # so that the pictures show the current date
     for pair in PAIRS:
         completed = await shown.completed(pair)
     failed = await shown.failed()

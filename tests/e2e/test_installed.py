@@ -21,6 +21,28 @@ PATIENCE_S = 300.0 * PATIENCE
 EXECUTION = re.compile(r"0x[0-9a-f]{64}")
 KEEPS_RUNNING = "hourglass dev"
 ACTED = "has acted on"
+SINGLE_FILE = """\
+from hourglass import Context, Workflow, price_above, stake_weighted_median
+
+oracle = Workflow("price-oracle")
+
+
+@oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
+async def agree(ctx: Context) -> int:
+    return 500_100  # each operator reads its own price source here
+
+
+@oracle.conditional(after=[agree], operator_set=2, threshold="66.67%", timeout=60, when=price_above(500_000))
+async def update(ctx: Context) -> bytes:
+    return b"%s=%d" % (ctx.payload, ctx.result(agree))  # runs only if the agreed price is high enough
+"""
+RUN_SINGLE_FILE = """\
+hourglass dev --workflow my_workflow.py:oracle
+hourglass workflow register my_workflow.py:oracle
+hourglass workflow execute price-oracle --input ETH/USD
+hourglass status 0x… --watch
+hourglass why 0x…
+"""
 
 
 @dataclass(slots=True)
@@ -106,12 +128,12 @@ def test_a_newcomer_gets_through_the_first_two_pages(tmp_path: Path) -> None:
     folder.mkdir()
     reader = Newcomer(folder, wheel)
 
-    try_it, write_one = blocks("README.md", "sh", "## Build your own service")
+    (try_it,) = blocks("README.md", "sh", "## Build your own service")
     said = reader.follow(try_it, shown="Contracts now read from the feed")
     assert "operator-5 observed wrong values" in said
     assert "Contracts now read from the feed" in said
-    (folder / "my_workflow.py").write_text(blocks("README.md", "python")[0], "utf-8")
-    assert "COMPLETED" in reader.follow(write_one)
+    (folder / "my_workflow.py").write_text(SINGLE_FILE, "utf-8")
+    assert "COMPLETED" in reader.follow(RUN_SINGLE_FILE)
 
     page, section = "docs/developers/start-a-project.md", "## Add your own contracts"
     (folder / "hourglass.yaml").write_text(blocks(page, "text", section)[0], "utf-8")

@@ -122,6 +122,12 @@ def test_the_tutorial_quotes_the_files_of_the_keeper_template(tmp_path: Path) ->
     assert yaml.safe_load(settings.text).items() <= declared.items()
 
 
+def test_the_readme_quotes_the_keeper_template(tmp_path: Path) -> None:
+    write_project(tmp_path / "my-keeper", "keeper")
+    (workflow,) = blocks(ROOT / "README.md", "python")
+    assert (tmp_path / "my-keeper" / "workflow.py").read_text("utf-8").endswith(workflow.text)
+
+
 # ── Commands ──────────────────────────────────────────────────────────────────────────────────────────
 
 

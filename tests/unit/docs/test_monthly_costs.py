@@ -23,3 +23,12 @@ def test_the_author_pays_what_the_others_get(template: str) -> None:
     for author, operators, aggregators, avs, gas in months:
         assert author + operators + aggregators + avs + gas == pytest.approx(0, abs=0.001)
         assert aggregators > 0
+
+
+@pytest.mark.parametrize("template", ["keeper", "price-oracle"])
+def test_the_readme_rounds_the_figures_of_this_page(template: str) -> None:
+    readme = (Path(__file__).parents[3] / "README.md").read_text("utf-8")
+    rows = [line.strip("| ").split(" | ") for line in readme.splitlines()]
+    quoted = [row[2:] for row in rows if row[0] == f"`{template}`"]
+    months = [row for row in ROWS if row[0] == f"`{template}`"]
+    assert quoted == [[f"{float(gas):.2f}", f"{-float(author):.2f}"] for _, author, *_, gas in months]

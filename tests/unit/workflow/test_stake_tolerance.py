@@ -241,9 +241,8 @@ def test_templates_examples_and_guides_use_only_reducers_that_tolerate_byzantine
         for keyword in call.keywords
         if keyword.arg == "reduce"
     ]
-    assert {"hourglass/templates/blank/workflow.py", "deploy/devkit/workflow.py", "README.md"} <= dict(
-        used
-    ).keys()
+    assert {"hourglass/templates/blank/workflow.py", "deploy/devkit/workflow.py"} <= dict(used).keys()
+    assert any(path.endswith(".md") for path, _ in used)
     others = [path for path, source in used if not is_tolerant(source)]
     assert others == ["examples/price_agreement/broken.py"], (
         "only the example of a Byzantine operator may differ"
