@@ -19,6 +19,7 @@ import socket
 import sys
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from typing import NoReturn
 
@@ -136,7 +137,8 @@ class ForkServer:
         for pid in list(self.exit_code_fds):
             ended, status = os.waitpid(pid, os.WNOHANG)
             if ended:
-                with open(self.exit_code_fds.pop(pid), "wb", closefd=True) as end:
+                # A client that has stopped waiting has closed its end of the pipe.
+                with suppress(BrokenPipeError), open(self.exit_code_fds.pop(pid), "wb", 0) as end:
                     end.write(b"%d" % os.waitstatus_to_exitcode(status))
 
 

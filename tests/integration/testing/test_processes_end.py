@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from leftover_processes import is_there
 
 from hourglass.errors import ConfigError
 from hourglass.testing import forked_nodes
+from hourglass.testing.fork_server import NodeLaunch
 from hourglass.testing.node_processes import NodeProcess
 
 WORKFLOW = f"{Path(__file__).parents[3]}/examples/price_agreement/workflow.py:oracle"
@@ -39,6 +41,21 @@ async def test_whoever_gives_up_on_a_node_that_starts_can_still_end_it(tmp_path:
     assert node.is_running
     await node.kill()
     assert not node.is_running
+
+
+def test_the_fork_server_outlives_a_client_that_stopped_waiting(tmp_path: Path) -> None:
+    launch = NodeLaunch(("--version",), dict(os.environ), str(tmp_path))
+    server = forked_nodes.ForkServerClient.start("-m", "hourglass.testing.fork_server")
+    read_end, write_end = os.pipe()
+    os.close(read_end)
+    with open(os.devnull, "wb") as output, open(write_end, "wb") as exit_code:
+        descriptors = [output.fileno(), output.fileno(), exit_code.fileno()]
+        abandoned = server.fork(launch, descriptors)
+        while is_there(abandoned):
+            time.sleep(0.05)
+        assert server.fork(launch, descriptors) != abandoned
+    server.stop()
+    assert server.process.returncode == 0
 
 
 async def test_a_node_that_dies_at_its_start_has_the_last_word(tmp_path: Path) -> None:
