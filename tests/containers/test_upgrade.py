@@ -42,7 +42,7 @@ async def test_rolling_upgrade_of_all_nodes_misses_no_tick(
     for name in OPERATORS:
         (hosts.folder / name / "state" / OVER.name).touch()
     assert await driver.until_ended(execution) is ExecutionStatus.COMPLETED
-    series = decode_series((await driver.phase(execution, 0)).result)
+    series = decode_series(await driver.result(execution, 0))
     assert series.stopped
     assert series.count > 1
     assert series.missed == (), hosts.logs()

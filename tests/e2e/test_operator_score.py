@@ -194,7 +194,7 @@ async def test_phases_and_their_ticks_and_plain_tasks_count_on_both_curves(
         await network.anvil.fund(aggregator, 100 * 10**18)
         execution = await play.execute(spec, b"x")
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
-        ticks = decode_series((await play.phase(execution, 1)).result).count
+        ticks = decode_series(await play.result(execution, 1)).count
 
         async def is_answered() -> bool:
             found = await mailbox.task(task)

@@ -37,7 +37,7 @@ async def test_every_node_is_replaced_during_a_continuous_phase_and_no_tick_is_m
                 await play.until(f"{node.name} to be ready", ready)
         over.touch()
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
-        series = decode_series((await play.phase(execution, 0)).result)
+        series = decode_series(await play.result(execution, 0))
         assert series.stopped
         assert series.count > 1
         assert series.missed == ()
