@@ -1,6 +1,7 @@
 """Five operators that share no files with the author receive a release, an upgrade and a rollback over the bus."""
 
 import asyncio
+import inspect
 import json
 import secrets
 from collections.abc import Awaitable, Callable, Iterator
@@ -10,6 +11,7 @@ from itertools import groupby, pairwise, product
 from pathlib import Path
 from typing import Any
 
+import certified_ticks
 import docker
 import pytest
 import yaml
@@ -75,6 +77,11 @@ class Network:
         return json.loads(
             await asyncio.to_thread(self.run_in, "author", "hourglass", *arguments, "-o", "json")
         )
+
+    def certified_times(self, *executions: str) -> list[list[int]]:
+        """Return the times of each execution's certified ticks, as the author reads them from the bus."""
+        program = "python3", "-c", inspect.getsource(certified_ticks), "/etc/hourglass/network.yaml"
+        return json.loads(self.run_in("author", *program, *executions))
 
     def url(self, name: str, port: int) -> str:
         published = self.containers[name].attrs["NetworkSettings"]["Ports"][f"{port}/tcp"]
@@ -149,7 +156,7 @@ async def result_of(execution: Execution, workflow: Workflow, phase: int) -> Any
     return await execution.result(workflow.phases[phase], timeout_s=PATIENCE_S)
 
 
-async def test_release_upgrade_and_rollback_miss_no_tick_and_restart_nothing(
+async def test_release_upgrade_and_rollback_overlap_the_streams_and_restart_nothing(
     network: Network, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     network.write(1)
@@ -215,13 +222,19 @@ async def test_release_upgrade_and_rollback_miss_no_tick_and_restart_nothing(
     assert back["digest"] == first["digest"] != second["digest"]
     runs = [(code, len(list(run))) for code, run in groupby(code for _, code in ticks)]
     assert [code for code, _ in runs] == [1, 2, 1]
-    for (earlier, old), (later, new) in pairwise(ticks):
-        # Between the handovers, a machine that is busy with other tests may miss a tick.
-        assert later > earlier if old == new else later == earlier + 1, ticks
+    assert all(earlier < later for (earlier, _), (later, _) in pairwise(ticks)), ticks
+    (upgraded,), (restored,) = second["streams"], back["streams"]
+    certified = network.certified_times(upgraded["execution"], restored["execution"], restored["replacement"])
+    # A busy machine misses ticks with or without a handover. A handover causes no gap if the executions overlap.
+    assert all(max(old) >= min(new) for old, new in pairwise(certified)), certified
     assert network.lifetimes() == lifetimes
     for name in OPERATORS:
         copies = network.copies_of_source(name)
         assert [path for path in copies if not path.startswith(RELEASES)] == [], name
         for release in (first, second):
             assert any(release["digest"].removeprefix("0x") in path for path in copies), (name, copies)
-    record_property(FIGURE, f"{len(ticks)} one-second ticks, as (code, ticks): {runs}")
+    steps = [later - earlier for (earlier, old), (later, new) in pairwise(ticks) if old != new]
+    record_property(
+        FIGURE,
+        f"{len(ticks)} one-second ticks, as (code, ticks): {runs}; seconds across each handover: {steps}",
+    )

@@ -14,27 +14,22 @@ from typing import Any
 
 import pytest
 import yaml
+from certified_ticks import certified_times
 from commands import refusal, run
 from local_network_driver import LocalNetworkDriver
 
-from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.client import Client
 from hourglass.client.execution import Execution
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.stream_feed import read_feed
-from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow import abi
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.streams import StreamValue
-from messages.subjects import PHASES
-from messages.types import TickCertificate
-from messages.wire import decode
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -131,18 +126,6 @@ def accepting(*stakes: int) -> list[OperatorPlan]:
     return [OperatorPlan(f"operator-{n}", stake, (), releases={}) for n, stake in enumerate(stakes, 1)]
 
 
-async def certified_times(network: NetworkConfig, execution: str) -> list[int]:
-    """Return the times of the stream's certified ticks, from the bus."""
-    assert network.bus is not None
-    async with NatsBus.connect(network.bus) as bus:
-        messages = [decode(kept.data) async for kept in bus.read(PHASES.name, (f"tick.*.{execution[2:]}.0",))]
-    return [
-        StreamValue.decode(message.certified.value).time
-        for message in messages
-        if isinstance(message, TickCertificate)
-    ]
-
-
 @pytest.mark.parametrize(
     "stakes",
     [(1,), pytest.param((30, 25, 20, 15, 10), marks=pytest.mark.slow)],
@@ -195,7 +178,7 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
             "RUNNING",
         ]
         assert [node.process.pid for node in author.play.network.agents] == pids
-        certified = [await certified_times(author.play.config, each) for each in executions]
+        certified = [await certified_times(author.play.config.bus, each) for each in executions]
     # A busy machine misses ticks with or without a handover. A handover causes no gap if the executions overlap.
     assert all(max(old) >= min(new) for old, new in pairwise(certified)), certified
     assert [value for value, _ in groupby(value for _, value in author.values)] == [1, 2, 1]
