@@ -88,6 +88,22 @@ async def explain_unlisted_starter(
     return " ".join(sentences)
 
 
+async def explain_lost_starter(payer: Payer, name: str, old: Address, new: Address) -> str:
+    """Return why a policy of the account's workflow accepts executions of `old` but not of `new`, or "" if none does.
+
+    Raises ConfigError or ChainError.
+    """
+    if old == new:
+        return ""
+    async with find_workflow_policies(
+        payer.chain, payer.network, payer.address, name, payer.progress, payer.project
+    ) as policies:
+        for policy in policies:
+            if await _allows(policy, old) and not await _allows(policy, new):
+                return f"the consumers of policy {policy} reject executions that {new} starts"
+    return ""
+
+
 async def _allows(policy: TrustPolicy, starter: Address) -> bool:
     return not await policy.read_one("listsStarters") or bool(await policy.read_one("isStarter", starter))
 

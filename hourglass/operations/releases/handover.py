@@ -21,6 +21,7 @@ from hourglass.operations.connection import Connection
 from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.network_config import read_access_token
 from hourglass.operations.payer import Payer
+from hourglass.operations.policies.starters import explain_lost_starter
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.operations.safe_mode import is_simulated, start_later_part
 from hourglass.operations.starting import start
@@ -79,7 +80,7 @@ class StreamMover:
         """Start the missing replacements. Returns the streams that cannot move, and those that have a replacement."""
         running = [stream async for stream in self._running_streams()]
         replacements = {
-            stream.start.payload: stream.start.execution_id
+            stream.start.payload: (stream.start.initiator, stream.start.execution_id)
             for stream in running
             if stream.version.version == self.latest.version
         }
@@ -90,16 +91,22 @@ class StreamMover:
             if reason := self._reason_to_keep(stream):
                 outcomes.append(Handover(stream.start.execution_id, "kept", detail=reason))
                 continue
-            if stream.start.payload not in replacements:
-                try:
-                    replacements[stream.start.payload] = await self._start_replacement(stream)
-                except (RevertedError, ConfigError) as error:
-                    detail = f"its replacement did not start. {error.detail.removesuffix('.')}"
-                    outcomes.append(Handover(stream.start.execution_id, "failed", detail=detail))
+            old = stream.start
+            try:
+                starter, new = replacements.get(old.payload) or (await self._choose_starter(stream), None)
+                if reason := await self._reason_to_keep_starter(stream, starter):
+                    outcomes.append(Handover(old.execution_id, "kept", detail=reason))
                     continue
-                self.payer.progress.mark_rerun_safe()
-            moving.append(stream.start)
-        return outcomes, [(old, replacements[old.payload]) for old in moving]
+                if new is None:
+                    new = await self._start_replacement(old, starter)
+                    replacements[old.payload] = starter, new
+                    self.payer.progress.mark_rerun_safe()
+            except (RevertedError, ConfigError) as error:
+                detail = f"its replacement did not start. {error.detail.removesuffix('.')}"
+                outcomes.append(Handover(old.execution_id, "failed", detail=detail))
+                continue
+            moving.append((old, new))
+        return outcomes, moving
 
     async def list_running(self) -> list[RunningStream]:
         """Return the running streams that the registration of another version would affect."""
@@ -172,12 +179,29 @@ class StreamMover:
             return "the network file has no `aggregators`, so a replacement's values cannot be checked"
         return ""
 
-    async def _start_replacement(self, stream: RunningStream) -> ExecutionId:
+    async def _reason_to_keep_starter(self, stream: RunningStream, starter: Address) -> str:
+        """Return why a feed would get no values from a replacement with this starter, or ""."""
+        name = self.latest.definition.name
+        if reason := await explain_lost_starter(self.payer, name, stream.start.initiator, starter):
+            return (
+                f"{reason}. Start the new version through a listed schedule with `hourglass schedule run-now`, and run "
+                "this command again"
+            )
+        return ""
+
+    async def _choose_starter(self, stream: RunningStream) -> Address:
+        """Return the account that starts a stream's replacement: its schedule, or the creator."""
         payer, old = self.payer, stream.start
         is_scheduled = stream.starter == "timed schedule"
         schedules = await open_schedules(payer.chain, payer.network.chain) if is_scheduled else None
         # A replacement outlasts the old execution, so a skipping or waiting schedule could lose an occurrence to it.
         if schedules is None or not await schedules.allows_overlaps(old.initiator):
+            return payer.address
+        return old.initiator
+
+    async def _start_replacement(self, old: WorkflowExecutionStarted, starter: Address) -> ExecutionId:
+        payer = self.payer
+        if starter == payer.address:
             return await start(
                 payer.chain, payer.sender, self.latest, old.payload, self.max_fee, payer.progress.fee
             )
