@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from hourglass.certificate.digests import workflow_id
+from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
@@ -24,6 +24,24 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
+from hourglass.workflow.series import keyed_plan_of, stream_format_of
+
+
+@dataclass(frozen=True, slots=True)
+class ConnectedPhase:
+    """The phase of a version to which a feed was connected."""
+
+    version: RegisteredWorkflow
+    index: PhaseIndex
+
+    @property
+    def terms(self) -> tuple[object, ...]:
+        """The properties of the phase that a feed's immutable terms depend on."""
+        phase = self.version.definition.phases[self.index]
+        if not phase.is_stream:
+            return (self.index,)
+        keyed, operator_set = keyed_plan_of(phase), self.version.operator_set(self.index)
+        return self.index, operator_set, stream_format_of(phase.metadata), keyed and keyed.interval_s
 
 
 @dataclass(slots=True)
@@ -39,8 +57,8 @@ class DeclaredFeed:
     """The same as `chain_id`, or None on the source chain."""
     address: Address | None = None
     """None until the feed has been connected to a version."""
-    connected_phase: PhaseIndex | None = None
-    """The index of the phase to which the feed was last connected."""
+    connected_phase: ConnectedPhase | None = None
+    """The phase to which the feed was last connected."""
 
     @property
     def consumer(self) -> Consumer:
@@ -145,9 +163,9 @@ async def keep_declared_feeds(
         return definition
     feeds = await find_feeds(payer, project, integer_phases(workflow), definition)
     for feed in feeds:
-        if feed.connected_phase not in (None, feed.phase):
+        if feed.connected_phase is not None and (index := feed.connected_phase.index) != feed.phase:
             raise invalid_config_error(
-                f"The feed {feed.name} on chain {feed.chain_id} accepts only phase number {feed.connected_phase}, and "
+                f"The feed {feed.name} on chain {feed.chain_id} accepts only phase number {index}, and "
                 f"{definition.phases[feed.phase].name!r} is now number {feed.phase}. Restore the order of the phases, "
                 f'or add "{feed.address}" to the feed\'s `replaces` and run `hourglass release publish`.'
             )
@@ -178,20 +196,53 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
             return restored
         if (latest := await payer.chain.latest_workflow(payer.address, restored.name)) is None:
             return restored
-        current = latest.definition
-        # The chain has no result types, but a phase with a feed has a consumer.
-        consumers = await read_consumers(payer, latest, search_destinations=True)
-        connected = {current.phases[index].name for index, _ in consumers}
-        feeds = await find_feeds(payer, project, connected, current)
+        connected = await _phases_with_consumers(payer, restored)
     except ConfigError as error:
         payer.progress.note(f"! The project's `feeds` are not taken into account. {error.detail}")
         return restored
+    feeds = []
+    # The file may declare a feed for a phase that is not published yet, which must not affect the other feeds.
+    for name, config in project.feeds.items():
+        try:
+            single = project.model_copy(update={"feeds": {name: config}})
+            feeds += await find_feeds(payer, single, connected, latest.definition)
+        except ConfigError as error:
+            payer.progress.note(f"! The feed {name} is not taken into account. {error.detail}")
     for text in describe_unreadable_chains(payer, feeds):
         payer.progress.note(text)
-    # A feed is bound to its phase's index.
-    places = {(index, phase.name) for index, phase in enumerate(restored.phases)}
-    return with_feeds(
-        restored, [feed for feed in feeds if (feed.phase, current.phases[feed.phase].name) in places]
+    version, kept = replace(latest, definition=restored), []
+    for feed in feeds:
+        if _can_follow(feed, version, latest.definition.phases[feed.phase].name):
+            kept.append(feed)
+        elif feed.address is not None:
+            payer.progress.note(
+                f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, was made for another phase than "
+                "this release has, so the release's own consumer is restored."
+            )
+    return with_feeds(restored, kept)
+
+
+async def _phases_with_consumers(payer: Payer, restored: WorkflowDefinition) -> set[str]:
+    """Return the names of the phases that may have a feed. The chain has no result types to choose them by.
+
+    An interrupted rollback leaves a version without consumers, so the version that it replaced is read too.
+    """
+    names, digest = set[str](), definition_hash(restored)
+    async for version in _versions_newest_first(payer, restored.name):
+        consumers = await read_consumers(payer, version, search_destinations=True)
+        names.update(version.definition.phases[index].name for index, _ in consumers)
+        if version.definition_hash != digest:
+            break
+    return names
+
+
+def _can_follow(feed: DeclaredFeed, version: RegisteredWorkflow, phase: str) -> bool:
+    """Return True if an existing feed accepts the values of a version's phase with this name."""
+    names = [each.name for each in version.definition.phases]
+    return (
+        feed.connected_phase is not None
+        and names[feed.phase : feed.phase + 1] == [phase]
+        and feed.connected_phase.terms == ConnectedPhase(version, feed.phase).terms
     )
 
 
@@ -259,8 +310,10 @@ async def read_consumer(
     )
 
 
-async def _last_connected(payer: Payer, feed: DeclaredFeed, phase: str) -> tuple[PhaseIndex, Address] | None:
-    """Return the phase index and the address of the feed's latest connection, or None if it needs a successor.
+async def _last_connected(
+    payer: Payer, feed: DeclaredFeed, phase: str
+) -> tuple[ConnectedPhase, Address] | None:
+    """Return the phase and the address of the feed's latest connection, or None if it needs a successor.
 
     Earlier versions are searched too, because a run may have stopped between a registration and its consumers.
     """
@@ -277,9 +330,9 @@ async def _last_connected(payer: Payer, feed: DeclaredFeed, phase: str) -> tuple
                 return successor
             is_replaced = True
         elif not is_replaced:
-            return index, found.account
+            return ConnectedPhase(version, index), found.account
         elif successor is None:
-            successor = index, found.account
+            successor = ConnectedPhase(version, index), found.account
     return None
 
 
