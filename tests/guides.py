@@ -10,10 +10,13 @@ ROOT = Path(__file__).parents[1]
 BLOCK = re.compile(r"^```(\w+)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-def blocks(page: str | Path, language: str, section: str = "") -> list[str]:
-    """The page's fenced blocks in this language, from this heading on."""
+def blocks(page: str | Path, language: str, section: str = "", until: str = "") -> list[str]:
+    """Return the page's fenced blocks in this language, from the heading `section` to the next `until` or the end."""
     text = (ROOT / page).read_text("utf-8")
-    return [found[2] for found in BLOCK.finditer(text, text.index(section)) if found[1] == language]
+    text = text[text.index(section) :]
+    if until:
+        text = text.partition(until)[0]
+    return [found[2] for found in BLOCK.finditer(text) if found[1] == language]
 
 
 def done(shell: Shell, line: str, address: str = "") -> str:

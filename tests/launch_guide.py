@@ -66,6 +66,8 @@ REPEATED: dict[str, Callable[[str], object]] = {
 EXIT_CODES = {
     "hourglass release publish --no-wait": (0, 4),
     "hourglass avs check": (0, 1),
+    "hourglass health": (0, 1),
+    "hourglass doctor": (0, 1),
     "hourglass fees withdraw --network aggregator": (0, 1),
 }
 BATCH_FILE = re.compile(r"(\S*safe-(\d+)-\S+\.json|\S*avs\.(\d+)(?:\.part\d+)?\.safe\.json)")
@@ -92,6 +94,8 @@ class Terminal:
     """The party's Safe by chain ID, if it signs with one."""
     node: Any = None
     """The latest command that keeps running."""
+    exit_code: int = 0
+    """The exit code of the latest command that has ended."""
 
 
 @dataclass
@@ -219,7 +223,7 @@ class Reader:
         with TemporaryFile() as log:
             process, output = await self.spawn(terminal, words, log)
             said = (await output.read()).decode()
-            code = await process.wait()
+            code = terminal.exit_code = await process.wait()
             log.seek(0)
             said += log.read().decode()
         self.record(terminal, line, said)
@@ -227,7 +231,7 @@ class Reader:
         batches = {file: one or other for file, one, other in BATCH_FILE.findall(said)}
         for file, chain_id in batches.items():
             await terminal.safes[chain_id].execute_file(terminal.cwd / file)
-        if batches and self._is_counting:
+        if batches and terminal.name in COUNTED and self._is_counting:
             self.counts.rounds.append(line)
             self.counts.safe_transactions += len(batches)
         return said

@@ -1,4 +1,7 @@
-"""The launch guide, from empty chains to collected fees, with only its own commands."""
+"""The launch guide, from empty chains to collected fees, with only its own commands.
+
+With Safes, one operator follows the operator quickstart instead.
+"""
 
 import re
 from contextlib import AsyncExitStack
@@ -8,6 +11,7 @@ from pathlib import Path
 import pytest
 from effort import PATIENCE
 from launch_guide import Reader
+from operator_quickstart import QuickstartReader
 
 
 def ether(said: str, label: str = "") -> Decimal:
@@ -46,7 +50,8 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
     tmp_path: Path, owner: str
 ) -> None:
     async with AsyncExitStack() as stack:
-        reader = Reader(tmp_path / "launch", stack, has_safe=owner == "safe")
+        has_safe = owner == "safe"
+        reader = (QuickstartReader if has_safe else Reader)(tmp_path / "launch", stack, has_safe)
         await reader.follow()
 
     for chain in reader.chains:
