@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
 from hourglass.operations.declared.connected import DeclaredFeed
@@ -26,6 +27,7 @@ from hourglass.operations.feeds.policy import (
     require_guard,
 )
 from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.stream_feeds import expiry_warning
 from hourglass.operations.feeds.subscribing import connect_consumer
 from hourglass.operations.policies.finding import project_policies
 from hourglass.operations.project.policies import require_separate_owner
@@ -181,6 +183,16 @@ class PolicyPlanner:
         latest = await self.site.source.chain.latest_workflow(self.version.creator, feed.workflow)
         if latest is not None and any(map(_is_pushed, latest.definition.phases[feed.phase : feed.phase + 1])):
             self._warn_unless_pushed(feed)
+        if phase.is_stream:
+            (age_s,) = await chain.view(load_contract(design.contract), feed.address, "maxTableAge")
+            await self._warn_about_table_age(feed, age_s)
+
+    async def _warn_about_table_age(self, feed: DeclaredFeed, age_s: int) -> None:
+        """Warn if the release's executions outlast the operator tables that an existing feed accepts."""
+        source, phase = self.site.source.chain, self.version.definition.phases[feed.phase]
+        state = await operator_set_state(source, self.version.operator_set(feed.phase))
+        if warning := expiry_warning(age_s, phase, state, (await source.head()).timestamp):
+            self.plan.notes.append(f"! {feed.name} on chain {feed.chain_id}: {warning}")
 
     def _warn_unless_pushed(self, feed: DeclaredFeed) -> None:
         phase = self.version.definition.phases[feed.phase]

@@ -7,9 +7,10 @@ from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.declared.connected import (
     DeclaredFeed,
+    consumer_slots,
     describe_unreadable_chains,
     find_consumer_changes,
     find_feeds,
@@ -48,6 +49,8 @@ class Declarations:
     """The release's definitions, without the declared feeds."""
     max_fee: str | None = None
     confirm: Confirm | None = None
+    force: bool = False
+    """Leave out the declarations for an unreachable destination chain. Its feeds stay connected."""
     _confirmed: set[tuple[int, str]] = field(default_factory=set)
     _noted: set[str] = field(default_factory=set)
 
@@ -101,9 +104,19 @@ class Declarations:
         plan.notes += describe_unreadable_chains(payer, feeds)
         async with AsyncExitStack() as stack:
             sites: dict[int, Site] = {payer.chain.chain_id: Site(payer, payer)}
-            if feeds or project.funding.gas or project.funding.gas_by_chain:
-                for other in payer.network.chains:
-                    sites[other.chain_id] = await stack.enter_async_context(open_site(payer, other.chain_id))
+            for chain_id in self._destinations(project, feeds):
+                try:
+                    sites[chain_id] = await stack.enter_async_context(open_site(payer, chain_id))
+                except ChainError as error:
+                    if not self.force:
+                        error.detail += (
+                            f" To publish without the declarations for chain {chain_id}, pass --force."
+                        )
+                        raise
+                    plan.notes.append(
+                        f"! The feeds and the funding on chain {chain_id} were neither checked nor applied. Run this "
+                        f"command again once that chain is reachable. {error.detail}"
+                    )
             if feeds or project.funding.model_fields_set:
                 versions = [await self._version_of(with_feeds(each, feeds)) for each in self.definitions]
                 await self._plan_feeds(plan, project, feeds, versions, sites)
@@ -114,6 +127,14 @@ class Declarations:
                 for definition in self.definitions:
                     await warn_about_consumer_changes(self.payer, definition)
             yield plan, feeds, sites
+
+    def _destinations(self, project: ProjectConfig, feeds: Sequence[DeclaredFeed]) -> list[int]:
+        """Return the network's destination chains that have a declared feed, or a consumer and a gas budget."""
+        funding, used = project.funding, {feed.chain_id for feed in feeds}
+        for definition in self.definitions:
+            slots = consumer_slots(definition, self.payer.chain.chain_id)
+            used.update(chain_id for _, chain_id in slots if funding.gas_by_chain.get(chain_id, funding.gas))
+        return [other.chain_id for other in self.payer.network.chains if other.chain_id in used]
 
     def _check_names(self, project: ProjectConfig) -> None:
         """Raise ConfigError if a feed names a workflow that is not published, or a chain that the network lacks."""
@@ -162,7 +183,7 @@ class Declarations:
         for version in versions:
             by_policy: dict[tuple[str, int], list[DeclaredFeed]] = {}
             for feed in feeds:
-                if feed.workflow == version.definition.name:
+                if feed.workflow == version.definition.name and feed.chain_id in sites:
                     by_policy.setdefault((feed.config.policy, feed.chain_id), []).append(feed)
             for (name, chain_id), users in by_policy.items():
                 await PolicyPlanner(plan, project, self.folder, name, sites[chain_id], version).add_steps(
@@ -174,7 +195,8 @@ class Declarations:
     async def _plan_gas(
         self, plan: Plan, project: ProjectConfig, feeds: Sequence[DeclaredFeed], sites: Mapping[int, Site]
     ) -> None:
-        funding, funded = project.funding, set[int]()
+        # An unreachable chain has a warning of its own.
+        funding, funded = project.funding, set(self._destinations(project, feeds)).difference(sites)
         for chain_id, site in sites.items():
             budget, covered = (
                 funding.gas_by_chain.get(chain_id, funding.gas),

@@ -143,8 +143,11 @@ class SchedulePlanner:
             await self._start(address, timed.payload if timed else b"")
 
         if existing is None:
-            has_alarms = any(map(alarm_plan_of, self.version.definition.phases))
-            more = ", or more if eight alarms need it" if creator.has_default_limit and has_alarms else ""
+            more = ""
+            if creator.has_default_limit and any(map(alarm_plan_of, self.version.definition.phases)):
+                more = ", or more if eight alarms need it"
+            elif creator.has_default_limit and await FeeVault.find(self.account.chain) is not None:
+                more = ", or more if two starts need it"
             text = (
                 f"Create a schedule of {name} with {ETHER.format_amount(creator.deposit_wei)}, once. It may pay "
                 f"{_describe(creator.limits)}{more}. Immutable: {label}."

@@ -141,7 +141,9 @@ async def publish_project(
             force=options.force,
         )
         await announce_restarts(payer, definition)
-    declarations = Declarations(payer, folder, workflows, definitions, options.max_fee, confirm)
+    declarations = Declarations(
+        payer, folder, workflows, definitions, options.max_fee, confirm, options.force
+    )
     switch.declared, definitions = await declarations.review()
     async with open_bus(payer, options) as bus:
         await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))

@@ -22,12 +22,15 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.client import Client
 from hourglass.client.progress import ClientProgress
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
+from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.operations.declared.connected import read_consumer
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import publish_project
+from hourglass.operations.releases.rollback import roll_back
 from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.project.workflow_files import load_workflow
+from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
@@ -65,6 +68,9 @@ funding:
   schedules: {deposit: 2 ether}
 """)
 CHAINS = (31_337, 31_338)
+EARLIER_PHASE = (
+    "@ticker.immediate(**TERMS, timeout=60)\nasync def first(ctx: Context) -> str:\n    return ''\n\n"
+)
 
 
 class Interrupted(BaseException):
@@ -383,10 +389,7 @@ async def test_a_registration_keeps_the_feeds_of_the_workflows_project_or_names_
 async def test_a_registration_refuses_to_move_the_phase_of_a_feed(author: Author) -> None:
     del author.project["funding"]
     feeds = feeds_of(await author.publish())
-    earlier = (
-        "@ticker.immediate(**TERMS, timeout=60)\nasync def first(ctx: Context) -> str:\n    return ''\n\n"
-    )
-    moved = SOURCE.format(code=1).replace("@ticker.continuous", f"{earlier}@ticker.continuous")
+    moved = SOURCE.format(code=1).replace("@ticker.continuous", f"{EARLIER_PHASE}@ticker.continuous")
     (author.folder / "moved.py").write_text(moved)
     with pytest.raises(ConfigError, match=feeds[31_337]):
         await author.user.ask(*REGISTER, "moved.py:ticker")
@@ -448,7 +451,94 @@ async def test_a_successor_that_its_policy_would_reject_is_refused_before_the_ol
 
 async def test_a_release_that_ends_the_updates_of_a_feed_causes_a_warning(author: Author) -> None:
     del author.project["funding"]
+    author.project["feeds"]["Price"]["max_table_age"] = "2d"
     await author.publish()
     author.source = SOURCE.replace(', deliver_when=moved_by("1%", or_older_than="1h")', "")
+    author.source = author.source.replace('"1d2m"', '"3d"')
     ran = await author.user.run(*author.write())
-    assert "has no `deliver_when`" in " ".join(ran.output.split())
+    shown = " ".join(ran.output.split())
+    assert "has no `deliver_when`" in shown
+    assert shown.count("accepts an operator table for 2 days") == 2
+
+
+async def test_a_stream_keeps_running_if_its_feeds_would_reject_the_starter_of_its_replacement(
+    author: Author,
+) -> None:
+    author.project["policies"]["Policy"]["list_starters"] = True
+    author.source = SOURCE.replace('overlap="start"', 'overlap="skip"')
+    first = await author.publish()
+    (kept,) = (await author.user.ask(*author.write(2), "--yes", "--skip-policies"))["streams"]
+    assert (kept["execution"], kept["state"], kept["replacement"]) == (first["started"][0], "kept", None)
+
+    await author.user.ask("schedule", "run-now", first["schedules"][0]["schedule"])
+    (moved,) = (await author.user.ask(*author.write(2), "--yes", "--skip-policies"))["streams"]
+    assert (moved["execution"], moved["state"]) == (first["started"][0], "replaced")
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        ("@ticker.continuous", f"{EARLIER_PHASE}@ticker.continuous"),
+        (
+            (
+                ', sign_definition=True, deliver_when=moved_by("1%", or_older_than="1h"))\n'
+                "async def price(ctx: Context) -> int"
+            ),
+            ")\nasync def price(ctx: Context) -> dict[str, int]",
+        ),
+    ],
+    ids=["moved phase", "keyed stream"],
+)
+async def test_a_rollback_restores_the_replaced_feed_if_its_successor_cannot_follow_the_release(
+    author: Author, change: tuple[str, str]
+) -> None:
+    del author.project["funding"]
+    old = feeds_of(await author.publish())
+    author.source = SOURCE.replace(*change)
+    author.project["feeds"]["Price"]["replaces"] = list(old.values())
+    assert not {*feeds_of(await author.publish()).values()} & {*old.values()}
+    for _ in range(2):
+        await author.user.ask(*ROLLBACK)
+        assert await author.connected() == (3, old)
+
+
+async def test_an_interrupted_rollback_keeps_the_feed_of_a_result_despite_an_unpublished_feed(
+    author: Author,
+) -> None:
+    del author.project["funding"]
+    author.source = SOURCE.replace('"ticker"', '"other"').replace('"rates"', '"ticker"')
+    author.project["workflows"], feeds = ["w.py:rates"], author.project.pop("feeds")
+    await author.publish()
+    author.project["feeds"] = feeds
+    new = feeds_of(await author.publish(2))
+    feeds["Next"] = feeds["Price"] | {"phase": "unpublished"}
+    author.write(2)
+    author.stops_after = ("registerWorkflow",)
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        options = SwitchOptions(force=True, skips_policies=True)
+        with pytest.raises(Interrupted):
+            await roll_back(payer, None, None, options)
+        await roll_back(payer, None, None, options)
+    assert await author.connected() == (3, new)
+
+
+async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    feeds = feeds_of(await author.publish())
+    outage = AsyncMock(side_effect=ChainError(Reason.WRONG_CHAIN, "The endpoint serves another chain."))
+    monkeypatch.setattr(EvmRemoteDeliveries, "read_config", outage)
+    command = author.write(2)
+    with pytest.raises(ChainError, match="--force"):
+        await author.user.ask(*(word for word in command if word != "--force"), "--yes")
+    assert author.sent == []
+
+    answer = await author.user.ask(*command, "--yes", "--skip-policies")
+    assert feeds_of(answer) == {31_337: feeds[31_337]}
+    assert await author.connected() == (2, feeds)
+
+    # A chain for which the project declares nothing is not contacted.
+    author.project["feeds"]["Price"]["chains"] = [31_337]
+    outage.reset_mock()
+    await author.user.ask(*author.write(2), "--yes", "--skip-policies")
+    outage.assert_not_called()
