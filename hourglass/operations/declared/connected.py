@@ -13,7 +13,7 @@ from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases
+from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases, require_prices
 from hourglass.operations.declared.terms import naming_settings
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import FeedConfig
@@ -22,7 +22,7 @@ from hourglass.operations.registration import find_unlisted_destinations
 from hourglass.operations.running_executions import MAX_VERSIONS
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from hourglass.workflow.series import keyed_plan_of, stream_format_of
 
@@ -35,9 +35,14 @@ class ConnectedPhase:
     index: PhaseIndex
 
     @property
+    def phase(self) -> PhaseDefinition:
+        """The phase's definition in that version."""
+        return self.version.definition.phases[self.index]
+
+    @property
     def terms(self) -> tuple[object, ...]:
         """The properties of the phase that a feed's immutable terms depend on."""
-        phase = self.version.definition.phases[self.index]
+        phase = self.phase
         if not phase.is_stream:
             return (self.index,)
         keyed, operator_set = keyed_plan_of(phase), self.version.operator_set(self.index)
@@ -94,7 +99,7 @@ async def find_feeds(
             for chain_id in dict.fromkeys(config.chains or (*known, *unlisted)):
                 destination_id = None if chain_id == source_id else chain_id
                 feed = DeclaredFeed(name, config, definition.name, index, chain_id, destination_id)
-                if connection := await _last_connected(payer, feed, definition.phases[index].name):
+                if connection := await _last_connected(payer, feed, definition):
                     feed.connected_phase, feed.address = connection
                 # On such a chain, a consumer that `deliver_to` names is not the feed.
                 if chain_id not in known and (feed.address is None or (index, chain_id) in taken):
@@ -106,6 +111,39 @@ async def find_feeds(
                     )
                 feeds.append(feed)
     return feeds
+
+
+async def find_workflow_feeds(
+    payer: Payer, project: ProjectConfig, workflow: Workflow, definition: WorkflowDefinition
+) -> list[DeclaredFeed]:
+    """Like `find_feeds`, for a workflow whose code is loaded, so that its result types can be checked."""
+    feeds = await find_feeds(payer, project, integer_phases(workflow), definition)
+    for feed in feeds:
+        with naming_settings(f"feeds.{feed.name}"):
+            require_prices(workflow, definition.phases[feed.phase].name)
+    return feeds
+
+
+def find_renamed_phases(
+    definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]
+) -> list[tuple[int, str]]:
+    """Return the chain and a description of each feed that a registration would connect to a phase of another name.
+
+    A feed knows only its phase's number, so a renamed phase looks the same as another price that takes its place.
+    """
+    return [
+        (
+            feed.chain_id,
+            (
+                f"Give the feed {feed.name}, {feed.address}, the values of {new!r} instead of {old!r}. If that is "
+                "another price, add the address to the feed's `replaces` first."
+            ),
+        )
+        for feed in feeds
+        if feed.workflow == definition.name
+        and feed.connected_phase is not None
+        and (old := feed.connected_phase.phase.name) != (new := definition.phases[feed.phase].name)
+    ]
 
 
 def describe_unreadable_chains(payer: Payer, feeds: Sequence[DeclaredFeed]) -> list[str]:
@@ -161,7 +199,7 @@ async def keep_declared_feeds(
         if await find_consumer_changes(payer, definition, search_destinations):
             raise
         return definition
-    feeds = await find_feeds(payer, project, integer_phases(workflow), definition)
+    feeds = await find_workflow_feeds(payer, project, workflow, definition)
     for feed in feeds:
         if feed.connected_phase is not None and (index := feed.connected_phase.index) != feed.phase:
             raise invalid_config_error(
@@ -171,6 +209,8 @@ async def keep_declared_feeds(
             )
     for text in describe_unreadable_chains(payer, feeds):
         payer.progress.note(text)
+    for chain_id, text in find_renamed_phases(definition, feeds):
+        payer.progress.note(f"! The registration changes a consumer on chain {chain_id}: {text}")
     definition = with_feeds(definition, feeds)
     await warn_about_consumer_changes(payer, definition, search_destinations)
     return definition
@@ -214,12 +254,30 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
     for feed in feeds:
         if _can_follow(feed, version, latest.definition.phases[feed.phase].name):
             kept.append(feed)
+            _warn_about_threshold(payer, feed, restored)
         elif feed.address is not None:
             payer.progress.note(
                 f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, was made for another phase than "
                 "this release has, so the release's own consumer is restored."
             )
     return with_feeds(restored, kept)
+
+
+def _warn_about_threshold(payer: Payer, feed: DeclaredFeed, restored: WorkflowDefinition) -> None:
+    """Warn if a stream's feed is newer than a release, and was connected to a phase with a higher threshold.
+
+    The feed itself is not read, because a rollback must work while the feed's chain is unreachable.
+    """
+    assert feed.connected_phase is not None
+    phase, threshold = restored.phases[feed.phase], feed.connected_phase.phase.consensus_threshold
+    own = consumer_slots(restored, payer.chain.chain_id).get((feed.phase, feed.chain_id))
+    is_newer = own is None or own.account != feed.address
+    if is_newer and phase.is_stream and threshold > phase.consensus_threshold:
+        payer.progress.note(
+            f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, may need a threshold of "
+            f"{threshold / 100:g}%, and this release has {phase.consensus_threshold / 100:g}%. If the feed rejects "
+            "its values, publish that release's code with the higher threshold."
+        )
 
 
 async def _phases_with_consumers(payer: Payer, restored: WorkflowDefinition) -> set[str]:
@@ -311,18 +369,22 @@ async def read_consumer(
 
 
 async def _last_connected(
-    payer: Payer, feed: DeclaredFeed, phase: str
+    payer: Payer, feed: DeclaredFeed, definition: WorkflowDefinition
 ) -> tuple[ConnectedPhase, Address] | None:
     """Return the phase and the address of the feed's latest connection, or None if it needs a successor.
 
     Earlier versions are searched too, because a run may have stopped between a registration and its consumers.
     """
     is_replaced, successor = False, None
+    current, phase = {each.name for each in definition.phases}, definition.phases[feed.phase].name
     async for version in _versions_newest_first(payer, feed.workflow):
         names = [each.name for each in version.definition.phases]
         # A feed whose phase has moved must be found, so that the move is refused.
         index = PhaseIndex(names.index(phase)) if phase in names else feed.phase
-        if index >= len(names) or not (found := await read_consumer(payer, version, index, feed.chain_id)):
+        # A phase that still exists was not renamed, so its consumer reads another price.
+        if index >= len(names) or names[index] in current - {phase}:
+            continue
+        if not (found := await read_consumer(payer, version, index, feed.chain_id)):
             continue
         if str(found.account) in feed.config.replaces:
             # A rollback outside the project restores a replaced feed. The consumer in between is its successor.

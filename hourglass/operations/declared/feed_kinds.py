@@ -45,6 +45,19 @@ def integer_phases(workflow: Workflow) -> set[str]:
     return {phase.name for phase in workflow.phases if phase.result_type.python_type is int}
 
 
+def require_prices(workflow: Workflow, name: str) -> None:
+    """Raise ConfigError unless a phase's values are prices. A feed reads any value of 32 bytes as a price."""
+    for phase in workflow.phases:
+        is_price = phase.result_type.python_type is int or phase.value_type.python_type in (
+            int,
+            dict[str, int],
+        )
+        if phase.name == name and not is_price:
+            raise invalid_config_error(
+                f"A feed takes prices, so {name!r} must return int or dict[str, int], not {phase.value_type.name}."
+            )
+
+
 def choose_phase(config: FeedConfig, integers: Collection[str], definition: WorkflowDefinition) -> PhaseIndex:
     """Return the phase whose values a feed gets, given the phases that return int. Raises ConfigError."""
     streams = [phase.name for phase in definition.phases if phase.is_stream and not alarm_plan_of(phase)]

@@ -13,11 +13,11 @@ from hourglass.operations.declared.connected import (
     consumer_slots,
     describe_unreadable_chains,
     find_consumer_changes,
-    find_feeds,
+    find_renamed_phases,
+    find_workflow_feeds,
     warn_about_consumer_changes,
     with_feeds,
 )
-from hourglass.operations.declared.feed_kinds import integer_phases
 from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, plan_gas
 from hourglass.operations.declared.plan import Plan, Step
@@ -53,6 +53,7 @@ class Declarations:
     """Leave out the declarations for an unreachable destination chain. Its feeds stay connected."""
     _confirmed: set[tuple[int, str]] = field(default_factory=set)
     _noted: set[str] = field(default_factory=set)
+    _lacked_funds: bool = False
 
     async def review(self) -> tuple[Plan, list[WorkflowDefinition]]:
         """Report the plan and get consent. Return it with the definitions to register, which name the existing feeds.
@@ -60,9 +61,21 @@ class Declarations:
         Sends nothing. Raises ConfigError if a declaration cannot be applied, and ChainError.
         """
         async with self._open_plan() as (plan, feeds, sites):
-            plan.notes += [f"! {text}" for text in await _find_shortfalls(plan, sites)]
+            shortfalls = await _find_shortfalls(plan, sites)
+            self._lacked_funds = bool(shortfalls)
+            plan.notes += [f"! {text}" for text in shortfalls]
             self._report(plan)
         return plan, [with_feeds(definition, feeds) for definition in self.definitions]
+
+    async def require_funds(self) -> None:
+        """Raise ConfigError if the creator still cannot pay the deposits. Call this before the registration.
+
+        The review only warns, because the ether may arrive while operators and policies admit the release. But a
+        registration disconnects replaced feeds, and may rely on a new schedule.
+        """
+        if self._lacked_funds:
+            async with self._open_plan() as (plan, _, sites):
+                await _require_deposits(plan, sites)
 
     async def apply(self) -> Plan:
         """Take the missing steps, once the release is registered. Raises ConfigError or ChainError.
@@ -70,8 +83,7 @@ class Declarations:
         The plan is made again, because the wait for operators can take days. A step that is new needs new consent.
         """
         async with self._open_plan() as (plan, _, sites):
-            if shortfalls := await _find_shortfalls(plan, sites):
-                raise ConfigError(Reason.INSUFFICIENT_FUNDS, " ".join(shortfalls))
+            await _require_deposits(plan, sites)
             self._report(plan)
             with self.payer.progress.resumable():
                 for step in plan.steps:
@@ -98,7 +110,7 @@ class Declarations:
         feeds = [
             feed
             for workflow, definition in zip(self.workflows, self.definitions, strict=True)
-            for feed in await find_feeds(payer, project, integer_phases(workflow), definition)
+            for feed in await find_workflow_feeds(payer, project, workflow, definition)
         ]
         self._check_chains(feeds)
         plan.notes += describe_unreadable_chains(payer, feeds)
@@ -189,7 +201,8 @@ class Declarations:
                 await PolicyPlanner(plan, project, self.folder, name, sites[chain_id], version).add_steps(
                     users
                 )
-            for chain_id, text in await find_consumer_changes(self.payer, version.definition):
+            changes = await find_consumer_changes(self.payer, version.definition)
+            for chain_id, text in (*changes, *find_renamed_phases(version.definition, feeds)):
                 plan.steps.append(Step(chain_id, text, None))
 
     async def _plan_gas(
@@ -258,6 +271,12 @@ class Declarations:
                 plan.notes.append(
                     f"{name} declares no schedule, so its feeds get values only after `hourglass workflow execute`."
                 )
+
+
+async def _require_deposits(plan: Plan, sites: Mapping[int, Site]) -> None:
+    if shortfalls := await _find_shortfalls(plan, sites):
+        remedy = "Add ether or lower the deposits in `funding`, and run this command again."
+        raise ConfigError(Reason.INSUFFICIENT_FUNDS, " ".join([*shortfalls, remedy]))
 
 
 async def _find_shortfalls(plan: Plan, sites: Mapping[int, Site]) -> list[str]:

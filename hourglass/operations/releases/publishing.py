@@ -148,7 +148,7 @@ async def publish_project(
     async with open_bus(payer, options) as bus:
         await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
         await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
-        await switch_to(payer, bus, switch, definitions, options)
+        await switch_to(payer, bus, switch, definitions, options, declarations.require_funds)
     if switch.registrations:
         switch.declared = await declarations.apply()
         switch.schedules += switch.declared.schedules

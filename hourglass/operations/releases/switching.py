@@ -6,7 +6,7 @@ versions.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 
@@ -156,10 +156,12 @@ async def switch_to(
     switch: Switch,
     definitions: Sequence[WorkflowDefinition],
     options: SwitchOptions,
+    last_check: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Register a release's definitions once a quorum is ready and their consumers' policies admit them.
 
-    Records the outcome in `switch`. Raises ChainError, BusError, or ConfigError(FEE_NOT_MET | VERSION_NOT_TRUSTED).
+    `last_check` runs after the waits, and raises an exception to prevent the registrations. Records the outcome in
+    `switch`. Raises ChainError, BusError, or ConfigError(FEE_NOT_MET | VERSION_NOT_TRUSTED).
     """
     chain = payer.chain
     before = [await chain.latest_workflow(payer.address, definition.name) for definition in definitions]
@@ -186,6 +188,8 @@ async def switch_to(
         switch.proposals = await admission.wait(0.0 if lacks_quorum else timeout_s)
     if lacks_quorum or switch.proposals:
         return
+    if last_check is not None:
+        await last_check()
     for definition in definitions:
         # Read again, because the trigger sources may have changed during a long wait.
         latest = await chain.latest_workflow(payer.address, definition.name)

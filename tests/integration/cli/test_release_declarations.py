@@ -542,3 +542,66 @@ async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected
     outage.reset_mock()
     await author.user.ask(*author.write(2), "--yes", "--skip-policies")
     outage.assert_not_called()
+
+
+def with_first_stream(name: str) -> str:
+    """Return the source with another stream of prices before `price`."""
+    stream = (
+        f"@ticker.continuous(**STREAM, sign_definition=True)\nasync def {name}(ctx: Context) -> int:\n"
+        "    return 7\n\n"
+    )
+    return SOURCE.replace("@ticker.continuous", f"{stream}@ticker.continuous")
+
+
+async def test_a_new_phase_does_not_inherit_the_feed_of_the_phase_that_it_displaces(author: Author) -> None:
+    del author.project["funding"]
+    old, feeds = feeds_of(await author.publish()), author.project["feeds"]
+    author.source, feeds["Other"] = with_first_stream("other"), feeds["Price"] | {"phase": "other"}
+    feeds["Price"] |= {"phase": "price", "replaces": list(old.values())}
+    answer = await author.user.ask(*author.write(), "--yes", "--skip-policies")
+    assert tuple(feeds_of(answer, "Other")) == CHAINS
+    assert not {feed["feed"] for feed in answer["feeds"]} & {*old.values()}
+
+
+async def test_a_feed_follows_a_renamed_phase_only_with_consent(author: Author) -> None:
+    del author.project["funding"]
+    feeds = feeds_of(await author.publish())
+    author.source = SOURCE.replace("def price(", "def other(")
+    ran = await author.user.run(*author.write(), "--skip-policies")
+    assert (ran.exit_code, author.sent) == (2, [])
+    assert " ".join(ran.output.split()).count("the values of 'other' instead of 'price'") == 2
+    await author.user.ask(*author.write(), "--yes", "--skip-policies")
+    assert await author.connected() == (2, feeds)
+    assert (await author.user.ask(*author.write(), "--skip-policies"))["plan"] == []
+
+
+async def test_a_feed_is_refused_for_a_stream_without_prices(author: Author) -> None:
+    del author.project["funding"]
+    author.source = SOURCE.replace(', deliver_when=moved_by("1%", or_older_than="1h")', "")
+    await author.publish()
+    # The feed would read True as a price of 1.
+    author.source = author.source.replace("price(ctx: Context) -> int", "price(ctx: Context) -> bool")
+    author.source = author.source.replace("sign_definition=True", "sign_definition=True, reduce=majority")
+    author.source = author.source.replace("moved_by\n", "majority\n")
+    assert "must return int" in await author.refusal()
+
+
+async def test_a_release_is_not_registered_while_the_creator_cannot_pay_the_deposits(author: Author) -> None:
+    funding = author.project.pop("funding")
+    old = feeds_of(await author.publish())
+    author.project["funding"] = funding | {"gas_by_chain": {31_338: {"deposit": "1000000000 ether"}}}
+    author.project["feeds"]["Price"] |= {"decimals": 8, "replaces": list(old.values())}
+    with pytest.raises(ConfigError) as raised:
+        await author.publish(2)
+    assert raised.value.reason is Reason.INSUFFICIENT_FUNDS
+    assert await author.connected() == (1, old)
+
+
+async def test_a_rollback_warns_about_a_newer_feed_that_may_need_a_higher_threshold(author: Author) -> None:
+    del author.project["funding"]
+    old = feeds_of(await author.publish())
+    author.source = SOURCE.replace("66.67%", "90%")
+    author.project["feeds"]["Price"]["replaces"] = list(old.values())
+    await author.publish()
+    shown = " ".join((await author.user.run(*ROLLBACK)).output.split())
+    assert shown.count("may need a threshold of 90%") == 2
