@@ -11,8 +11,7 @@ from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.errors import ConfigError
-from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.operations.consumer_lookup import read_consumer
 from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases, require_prices
 from hourglass.operations.declared.terms import naming_settings
 from hourglass.operations.payer import Payer
@@ -23,7 +22,7 @@ from hourglass.operations.running_executions import MAX_VERSIONS
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
+from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.series import keyed_plan_of, stream_format_of
 
 
@@ -349,23 +348,6 @@ async def read_consumers(
         for chain_id in chain_ids
         if (consumer := await read_consumer(payer, version, index, chain_id))
     }
-
-
-async def read_consumer(
-    payer: Payer, version: RegisteredWorkflow, index: PhaseIndex, chain_id: int
-) -> Consumer | None:
-    """Return the consumer of a version's phase on a chain. Raises ConfigError or ChainError."""
-    chain, config = payer.chain, payer.network.chain
-    if chain_id == chain.chain_id:
-        if deliveries := await open_deliveries(chain, config):
-            return await deliveries.get_consumer(version.workflow_id, index)
-    elif reports := await open_reports(chain, config):
-        return await reports.get_consumer(version.workflow_id, index, ChainId(chain_id))
-    setting = "deliveries" if chain_id == chain.chain_id else "reports"
-    raise invalid_config_error(
-        f"The consumer on chain {chain_id} cannot be read. Set `chain.{setting}` in the network file, or pass "
-        f"`{setting}` to a `Client` that has no such file."
-    )
 
 
 async def _last_connected(

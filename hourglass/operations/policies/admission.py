@@ -17,6 +17,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
 from hourglass.operations.policies.intervals import objection_to_intervals
+from hourglass.operations.policies.moved_phases import objection_to_moved_phases
 from hourglass.operations.policies.tolerances import objection_to_tolerances
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.safe_mode import is_for_safe
@@ -68,6 +69,8 @@ class Proposal:
         if objection := await objection_to_tolerances(
             creator.chain, [creator.address], policy, state, account, self.definition
         ):
+            raise self._refusal(objection)
+        if objection := await objection_to_moved_phases(creator, policy, self.definition):
             raise self._refusal(objection)
         try:
             await policy.chain.estimate_gas(policy.build_propose_call(self.definition), account)

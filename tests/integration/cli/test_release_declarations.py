@@ -24,7 +24,7 @@ from hourglass.client import Client
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
-from hourglass.operations.declared.connected import read_consumer
+from hourglass.operations.consumer_lookup import read_consumer
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.rollback import roll_back
@@ -573,6 +573,34 @@ async def test_a_feed_follows_a_renamed_phase_only_with_consent(author: Author) 
     await author.user.ask(*author.write(), "--yes", "--skip-policies")
     assert await author.connected() == (2, feeds)
     assert (await author.user.ask(*author.write(), "--skip-policies"))["plan"] == []
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["removed", "replaced"])
+async def test_a_policy_gets_no_release_that_gives_a_former_feed_another_phase(
+    author: Author, is_replaced: bool
+) -> None:
+    del author.project["funding"]
+    author.source, feeds = with_first_stream("ether"), author.project["feeds"]
+    feeds["Ether"] = feeds["Price"] | {"phase": "ether"}
+    feeds["Price"]["phase"] = "price"
+    old = feeds_of(await author.publish(), "Ether")
+    # The feed Price keeps the policy in use, and anyone could submit the new phase's values to the former feed.
+    author.source, former = with_first_stream("other"), feeds.pop("Ether")
+    if is_replaced:
+        feeds["Other"] = former | {"phase": "other", "replaces": list(old.values())}
+    with pytest.raises(ConfigError, match="number 0, which was 'ether' and would be 'other'") as raised:
+        await author.publish()
+    assert raised.value.reason is Reason.VERSION_NOT_TRUSTED
+    assert "propose" not in author.sent
+    assert await author.connected() == (1, old)
+
+
+async def test_a_policy_gets_a_release_that_renames_the_phase_of_a_connected_feed(author: Author) -> None:
+    del author.project["funding"]
+    await author.publish()
+    author.source = SOURCE.replace("def price(", "def other(")
+    await author.user.run(*author.write(), "--yes")
+    assert author.sent.count("propose") == len(CHAINS)
 
 
 async def test_a_feed_is_refused_for_a_stream_without_prices(author: Author) -> None:
