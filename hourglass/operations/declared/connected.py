@@ -13,6 +13,7 @@ from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.errors import ConfigError
 from hourglass.operations.consumer_lookup import read_consumer
 from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases, require_prices
+from hourglass.operations.declared.scales import have_same_scale
 from hourglass.operations.declared.terms import naming_settings
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import FeedConfig
@@ -253,13 +254,47 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
     for feed in feeds:
         if _can_follow(feed, version, latest.definition.phases[feed.phase].name):
             kept.append(feed)
-            _warn_about_threshold(payer, feed, restored)
         elif feed.address is not None:
             payer.progress.note(
                 f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, was made for another phase than "
                 "this release has, so the release's own consumer is restored."
             )
+    kept = await _without_other_scales(payer, kept, restored)
+    for feed in kept:
+        _warn_about_threshold(payer, feed, restored)
     return with_feeds(restored, kept)
+
+
+async def _without_other_scales(
+    payer: Payer, feeds: Sequence[DeclaredFeed], restored: WorkflowDefinition
+) -> list[DeclaredFeed]:
+    """Leave out the feeds that may have other decimals than a release's own consumers, and would misread its prices.
+
+    A feed has the same decimals on all its chains, so one chain decides for those where the release had no consumer.
+    """
+    own, kept = consumer_slots(restored, payer.chain.chain_id), list[DeclaredFeed]()
+    for name in dict.fromkeys(feed.name for feed in feeds):
+        copies = [feed for feed in feeds if feed.name == name]
+        pairs = {
+            feed.chain_id: (old.account, feed.consumer.account)
+            for feed in copies
+            if (old := own.get((feed.phase, feed.chain_id))) and old.account != feed.address
+        }
+        agrees = await have_same_scale(payer, pairs)
+        for feed in copies:
+            if agrees is False:
+                payer.progress.note(
+                    f"! The feed {name} on chain {feed.chain_id}, {feed.address}, has other decimals than this "
+                    "release's feed had, so it is disconnected. If its decimals do fit, publish that release's code."
+                )
+            elif agrees is None and feed.chain_id in pairs:
+                payer.progress.note(
+                    f"! The decimals of the feed {name} on chain {feed.chain_id}, {feed.address}, cannot be read, so "
+                    "the release's own consumer is restored. Run this command again once that chain is reachable."
+                )
+            else:
+                kept.append(feed)
+    return kept
 
 
 def _warn_about_threshold(payer: Payer, feed: DeclaredFeed, restored: WorkflowDefinition) -> None:

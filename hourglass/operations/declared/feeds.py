@@ -11,6 +11,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, po
 from hourglass.operations.declared.connected import DeclaredFeed
 from hourglass.operations.declared.feed_kinds import FeedDesign, design_feed
 from hourglass.operations.declared.plan import FeedAddress, Plan, Step
+from hourglass.operations.declared.scales import require_same_scale
 from hourglass.operations.declared.terms import (
     describe_rules,
     describe_terms,
@@ -220,6 +221,7 @@ class PolicyPlanner:
     async def _plan_feed(self, feed: DeclaredFeed) -> None:
         design = await self._design(feed, is_new=True)
         await self._check_min_stake(design)
+        await require_same_scale(self.site, self.version, feed.config)
         self._warn_unless_pushed(feed)
 
         async def deploy() -> None:

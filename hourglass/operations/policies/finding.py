@@ -7,7 +7,7 @@ from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.common.keccak import keccak
-from hourglass.errors import ChainError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
@@ -139,7 +139,16 @@ def project_policies(chain_id: int, project: Path | None = None) -> dict[str, Ad
     """Return the addresses of a project's `policies` on one chain. The default is the current project."""
     from hourglass.operations.project.settings import find_project, load_project
 
-    if (folder := project or find_project()) is None or not (names := load_project(folder).policies):
+    if (folder := project or find_project()) is None:
+        return {}
+    try:
+        names = load_project(folder).policies
+    except ConfigError:
+        # A broken file must not block a rollback, unless it may name one of the deployed contracts as a policy.
+        if read_addresses(folder, chain_id):
+            raise
+        return {}
+    if not names:
         return {}
     return {name: address for name, address in read_addresses(folder, chain_id).items() if name in names}
 

@@ -323,7 +323,7 @@ async def test_a_rollback_keeps_a_feed_that_is_newer_than_the_release(author: Au
     feed["chains"] = [31_337]
     old = feeds_of(await author.publish())
     # The source chain's feed gets a successor, and the other chain its first feed.
-    feed |= {"chains": list(CHAINS), "decimals": 8, "replaces": list(old.values())}
+    feed |= {"chains": list(CHAINS), "stale_after": "2h", "replaces": list(old.values())}
     new = feeds_of(await author.publish(2))
     ran = await author.user.run("release", "rollback", "--force", "--no-wait", "--skip-policies")
     assert ran.exit_code == 0, ran.output
@@ -633,3 +633,67 @@ async def test_a_rollback_warns_about_a_newer_feed_that_may_need_a_higher_thresh
     await author.publish()
     shown = " ".join((await author.user.run(*ROLLBACK)).output.split())
     assert shown.count("may need a threshold of 90%") == 2
+
+
+async def test_a_rollback_gives_no_values_to_a_successor_with_other_decimals(author: Author) -> None:
+    del author.project["funding"]
+    feed = author.project["feeds"]["Price"]
+    feed["chains"] = [31_338]
+    old = feeds_of(await author.publish(3_000 * 10**2))
+    # The source chain gets its first feed, which would misread the first release too.
+    feed |= {"chains": list(CHAINS), "decimals": 8, "replaces": list(old.values())}
+    await author.publish(3_000 * 10**8)
+    for _ in range(2):
+        author.sent.clear()
+        await author.user.run("release", "rollback", "--force", "--no-wait")
+        assert "propose" not in author.sent
+        assert await author.connected() == (3, {31_337: None} | old)
+
+
+async def test_a_policy_gets_no_release_with_other_decimals_than_its_replaced_feed(author: Author) -> None:
+    del author.project["funding"]
+    author.source, feeds = with_first_stream("ether"), author.project["feeds"]
+    feeds["Price"] |= {"phase": "price", "chains": [31_337]}
+    feeds["Ether"] = feeds["Price"] | {"phase": "ether"}
+    old = feeds_of(await author.publish(3_000 * 10**2))
+    # The feed Ether keeps the policy in use, so anyone could submit the new values to the replaced feed.
+    feeds["Price"] |= {"decimals": 8, "replaces": list(old.values())}
+    with pytest.raises(ConfigError, match=f"{old[31_337]} has 2 decimals"):
+        await author.publish(3_000 * 10**8)
+    assert author.sent == []
+    # Without a new release, the values keep their scale, and the successor only corrects the setting.
+    assert feeds_of(await author.publish(3_000 * 10**2)) != old
+    await author.publish(3_001 * 10**2)
+    assert "propose" in author.sent
+
+
+async def test_a_rollback_reaches_the_feeds_policies_despite_a_broken_project_file(author: Author) -> None:
+    del author.project["funding"]
+    await author.publish()
+    await author.publish(2)
+    for safe in author.safes.values():
+        await safe.chain.increase_time(3_601)
+    await author.publish(2)
+    (author.folder / "hourglass.yaml").write_text("feeds: [")
+    author.sent.clear()
+    ran = await author.user.run("release", "rollback", "--force", "--no-wait")
+    assert ran.exit_code == 0, ran.output
+    assert author.sent[:3] == ["propose", "propose", "registerWorkflow"]
+
+
+async def test_a_rollback_reconnects_a_successor_once_its_decimals_can_be_read(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    del author.project["funding"]
+    feed = author.project["feeds"]["Price"]
+    feed["chains"] = [31_338]
+    old = feeds_of(await author.publish())
+    feed |= {"stale_after": "2h", "replaces": list(old.values())}
+    new = feeds_of(await author.publish(2))
+    with monkeypatch.context() as outage:
+        error = ChainError(Reason.WRONG_CHAIN, "The endpoint serves another chain.")
+        outage.setattr(EvmRemoteDeliveries, "read_config", AsyncMock(side_effect=error))
+        await author.user.ask(*ROLLBACK)
+    assert await author.connected() == (3, {31_337: None} | old)
+    await author.user.ask(*ROLLBACK)
+    assert await author.connected() == (3, {31_337: None} | new)
