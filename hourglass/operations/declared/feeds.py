@@ -69,7 +69,7 @@ class PolicyPlanner:
         is_listed = self.address is not None
         for feed in deployed:
             with naming_settings(f"feeds.{feed.name}"):
-                await self._check_feed(feed)
+                await self._check_feed(feed, is_listed=is_listed)
         with naming_settings(f"policies.{self.name}"):
             if self.address is None:
                 await self._plan_policy()
@@ -162,7 +162,7 @@ class PolicyPlanner:
     async def _design(self, feed: DeclaredFeed, *, is_new: bool) -> FeedDesign:
         return await design_feed(self.site.source.chain, feed.config, self.version, feed.phase, is_new=is_new)
 
-    async def _check_feed(self, feed: DeclaredFeed) -> None:
+    async def _check_feed(self, feed: DeclaredFeed, *, is_listed: bool) -> None:
         assert feed.address is not None
         chain, design = self.site.target.chain, await self._design(feed, is_new=False)
         subject = f"The feed {feed.address} on chain {feed.chain_id}"
@@ -170,6 +170,13 @@ class PolicyPlanner:
             raise _immutable_error(subject, ["it has no trust policy"], [feed])
         differences = await find_differences(chain, design.contract, feed.address, design.terms)
         self.address = self.address or policy.address
+        if policy.address != self.address and is_listed and not differences:
+            # `hourglass deploy contracts` deploys every entry of `policies` that addresses.json lacks.
+            raise invalid_config_error(
+                f"{subject} has the policy {policy.address}, but addresses.json lists {self.address} as {self.name}, "
+                f"for example after `hourglass deploy contracts`. To keep the feed, delete {self.name} from "
+                f'addresses.json on that chain. To deploy a successor instead, add "{feed.address}" to `replaces`.'
+            )
         if policy.address != self.address:
             differences.append(f"its policy is {policy.address}, and {self.name} is {self.address}")
         phase = self.version.definition.phases[feed.phase]

@@ -697,3 +697,15 @@ async def test_a_rollback_reconnects_a_successor_once_its_decimals_can_be_read(
     assert await author.connected() == (3, {31_337: None} | old)
     await author.user.ask(*ROLLBACK)
     assert await author.connected() == (3, {31_337: None} | new)
+
+
+async def test_a_policy_that_is_listed_after_the_launch_does_not_cost_the_feed_its_address(
+    author: Author,
+) -> None:
+    del author.project["funding"]
+    author.project["feeds"]["Price"]["chains"] = [31_337]
+    feeds = feeds_of(await author.publish())
+    await author.user.ask("deploy", "contracts")
+    assert "To keep the feed, delete Policy from addresses.json" in await author.refusal()
+    (author.folder / "addresses.json").unlink()
+    assert feeds_of(await author.publish()) == feeds
