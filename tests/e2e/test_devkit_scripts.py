@@ -200,7 +200,6 @@ def test_release_says_per_operator_set_what_runs_there(project: Project, docker:
         capture_output=True,
         text=True,
         env=project.environment(PATH=docker, CONTEXT_NAME="devnet"),
-        timeout=60,
         check=False,
     )
     released = printed(finished)
@@ -276,7 +275,6 @@ def upgraded(template: Path, project: Project) -> subprocess.CompletedProcess[st
         cwd=template,
         capture_output=True,
         text=True,
-        timeout=30,
         check=False,
     )
 

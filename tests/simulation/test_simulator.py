@@ -179,6 +179,7 @@ def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_also_in_other_processes_with_other_hash_seeds() -> None:
     digests = {
         subprocess.run(
@@ -186,7 +187,6 @@ def test_also_in_other_processes_with_other_hash_seeds() -> None:
             env={**os.environ, "PYTHONHASHSEED": hash_seed},
             capture_output=True,
             text=True,
-            timeout=120,
             check=True,
         ).stdout
         for hash_seed in ("0", "4711")

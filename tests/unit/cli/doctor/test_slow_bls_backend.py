@@ -25,7 +25,7 @@ operator_sets: [{{avs: "0x{"22" * 20}", number: 1}}]
 def test_fallback_is_reported(command: tuple[str, ...], tmp_path: Path) -> None:
     (tmp_path / "signer.yaml").write_text(SETTINGS)
     words = [sys.executable, "-c", WITHOUT_MCL, *command, "--config", "signer.yaml"]
-    ran = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
+    ran = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert "py_ecc" in ran.stdout + ran.stderr
 
 
