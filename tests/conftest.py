@@ -22,6 +22,9 @@ with preserve_recursion_limit():
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Where a shell runs tests in the background, they ignore Ctrl-C, and so does whatever they start and interrupt.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    # Under `nohup`, child processes would inherit the ignored signal. They do not inherit a handler.
+    signal.signal(signal.SIGHUP, lambda *_: None)
 
 # How long a case takes says more of the machine than of the code.
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
