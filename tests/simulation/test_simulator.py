@@ -240,13 +240,20 @@ def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it
     plan = replace(BRIEF, faults=BRIEF.faults - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
     # The seeds before do nothing that it would mind.
     seed = next(seed for seed in range(10, 200) if not simulate(plan, seed).ok)
-    short = shrink_failure(simulate(plan, seed))
-    assert not short.ok
-    assert len(short.faults) < len(schedule_faults(plan, seed, 60.0))
+    shortened = []
+
+    def record(outcome):
+        shortened.append(shrink_failure(outcome))
+        return shortened[-1]
+
+    monkeypatch.setattr("hourglass.devtools.simulator.command.shrink_failure", record)
     kinds = ",".join(kind.name.lower() for kind in plan.faults)
     numbers = "--seed", str(seed), "--operators", "4", "--phases", "4"
     code, said = command(*numbers, "--faults", kinds, "--report", str(tmp_path / "r"))
     assert code == 1
+    (short,) = shortened
+    assert not short.ok
+    assert len(short.faults) < len(schedule_faults(plan, seed, 60.0))
     assert "a submission came too late" in said
     assert replay_command(short) in " ".join(said.split())
     assert f"Seed {seed}" in (tmp_path / "r").read_text("utf-8")
