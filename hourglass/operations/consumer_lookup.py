@@ -1,11 +1,12 @@
-"""Reads the consumer that a creator has connected to a phase."""
+"""Reads the consumers that a creator has connected to a version."""
 
+from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.definition import Consumer, RegisteredWorkflow
-from hourglass.workflow.identifiers import ChainId, PhaseIndex
+from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
 
 
 async def read_consumer(
@@ -23,3 +24,50 @@ async def read_consumer(
         f"The consumer on chain {chain_id} cannot be read. Set `chain.{setting}` in the network file, or pass "
         f"`{setting}` to a `Client` that has no such file."
     )
+
+
+async def read_consumers(
+    payer: Payer, version: RegisteredWorkflow, search_destinations: bool = False
+) -> dict[tuple[PhaseIndex, int], Consumer]:
+    """Return a version's consumers by phase and chain ID. Raises ChainError.
+
+    Without `search_destinations`, only the network's chains are read.
+    """
+    chain_ids = [other.chain_id for other in payer.network.chains]
+    if payer.network.chain.deliveries is not None:
+        chain_ids.insert(0, payer.chain.chain_id)
+    if search_destinations:
+        chain_ids += await find_unlisted_destinations(payer, version.workflow_id)
+    return {
+        (index, chain_id): consumer
+        for index in map(PhaseIndex, range(len(version.definition.phases)))
+        for chain_id in chain_ids
+        if (consumer := await read_consumer(payer, version, index, chain_id))
+    }
+
+
+async def find_unlisted_destinations(payer: Payer, workflow_id: WorkflowId) -> list[int]:
+    """Return the chains on which a version has had a consumer, and that the network's `chains` lacks.
+
+    Pruned logs cause a warning.
+    """
+    if (reports := await open_reports(payer.chain, payer.network.chain)) is None:
+        return []
+    try:
+        found = await reports.destinations_of(workflow_id)
+    except ChainError as error:
+        payer.progress.note(
+            "! Consumers on chains that `chains` lacks are not taken into account, because their events cannot be "
+            f"read. {error.detail}"
+        )
+        return []
+    return sorted(found.difference(other.chain_id for other in payer.network.chains))
+
+
+def consumer_slots(definition: WorkflowDefinition, source_id: int) -> dict[tuple[PhaseIndex, int], Consumer]:
+    """Return a definition's consumers by phase and chain ID."""
+    return {
+        (PhaseIndex(index), consumer.chain_id or source_id): consumer
+        for index, phase in enumerate(definition.phases)
+        for consumer in filter(None, (phase.consumer, *phase.remote_consumers))
+    }

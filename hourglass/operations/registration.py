@@ -10,14 +10,14 @@ from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.registration import register as register_next
 from hourglass.chain.registration import require_hash_storage, sync_hash_only_phases
 from hourglass.chain.tables.operator_sets import table_limits
-from hourglass.errors import ChainError, ConfigError
+from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none, set_consumers
 from hourglass.extensions.delivery.contracts.remote_consumers import (
     reports_client_or_none,
     set_remote_consumers,
 )
-from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.aggregator_features import check_aggregators
+from hourglass.operations.consumer_lookup import find_unlisted_destinations
 from hourglass.operations.fees import check_fee_limit, prepare_fee_payment
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import admit
@@ -152,24 +152,6 @@ async def _replaceable_version(
         )
         raise ConfigError(Reason.RELEASE_DIFFERS, detail)
     return latest
-
-
-async def find_unlisted_destinations(payer: Payer, workflow_id: WorkflowId) -> list[int]:
-    """Return the chains on which a version has had a consumer, and that the network's `chains` lacks.
-
-    Pruned logs cause a warning.
-    """
-    if (reports := await open_reports(payer.chain, payer.network.chain)) is None:
-        return []
-    try:
-        found = await reports.destinations_of(workflow_id)
-    except ChainError as error:
-        payer.progress.note(
-            "! Consumers on chains that `chains` lacks are not taken into account, because their events cannot be "
-            f"read. {error.detail}"
-        )
-        return []
-    return sorted(found.difference(other.chain_id for other in payer.network.chains))
 
 
 async def check_registration_fee(payer: Payer, max_fee: str | None) -> None:

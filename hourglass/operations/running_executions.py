@@ -9,7 +9,7 @@ from hourglass.operations.releases.history import events_since
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import ChainTime, ExecutionId
+from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId
 
 MAX_VERSIONS = 64
 """The number of recent versions that are searched."""
@@ -17,11 +17,24 @@ MAX_VERSIONS = 64
 
 async def recent_versions(chain: EvmChain, latest: RegisteredWorkflow) -> list[RegisteredWorkflow]:
     """Return up to `MAX_VERSIONS` versions of a workflow, ending with `latest`."""
+    return [version async for version in _going_back(chain, latest)][::-1]
+
+
+async def versions_newest_first(
+    chain: EvmChain, creator: Address, name: str
+) -> AsyncIterator[RegisteredWorkflow]:
+    """Yield the same versions as `recent_versions`, and read each only when it is needed."""
+    if (latest := await chain.latest_workflow(creator, name)) is not None:
+        async for version in _going_back(chain, latest):
+            yield version
+
+
+async def _going_back(chain: EvmChain, latest: RegisteredWorkflow) -> AsyncIterator[RegisteredWorkflow]:
+    yield latest
     identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
-    numbers = range(max(1, latest.version + 1 - MAX_VERSIONS), latest.version + 1)
-    return [
-        version for number in numbers if (version := await chain.workflow(workflow_id(*identity, number)))
-    ]
+    for number in range(latest.version - 1, max(0, latest.version - MAX_VERSIONS), -1):
+        if version := await chain.workflow(workflow_id(*identity, number)):
+            yield version
 
 
 async def earliest_start(chain: EvmChain, versions: Collection[RegisteredWorkflow]) -> ChainTime:

@@ -16,8 +16,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.common.keccak import keccak
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.policies.causes import require_safe_starters
-from hourglass.operations.policies.intervals import objection_to_intervals
-from hourglass.operations.policies.tolerances import objection_to_tolerances
+from hourglass.operations.policies.objections import objection_to_proposal
 from hourglass.operations.timelocked import send_as_owner
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
@@ -116,10 +115,9 @@ async def propose(
     else:
         source, creators = await context.chain(), (context.address(creator), state.proposer)
         sender = state.owner if state.obstacle_for(payer.address) else payer.address
-        objection = await objection_to_tolerances(source, creators, policy, state, sender, definition)
-        if not objection and not allow_interval_change:
-            objection = await objection_to_intervals(source, creators, policy, definition)
-        if objection:
+        if objection := await objection_to_proposal(
+            source, creators, policy, state, sender, definition, allows_interval_change=allow_interval_change
+        ):
             raise invalid_config_error(f"The definition was not proposed to {policy}: {objection}.")
         step = await send_as_owner(payer, sender, [policy.build_propose_call(definition)])
         if not step.is_done:

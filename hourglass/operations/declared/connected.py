@@ -5,71 +5,27 @@ can name the feed. Its record is the phase's consumer on the chain, which only t
 """
 
 import inspect
-from collections.abc import AsyncIterator, Collection, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.errors import ConfigError
-from hourglass.operations.consumer_lookup import read_consumer
+from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
+from hourglass.operations.consumer_lookup import (
+    consumer_slots,
+    find_unlisted_destinations,
+    read_consumer,
+)
+from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed, with_feeds
 from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases, require_prices
-from hourglass.operations.declared.scales import have_same_scale
+from hourglass.operations.declared.scales import require_same_scales
 from hourglass.operations.declared.terms import naming_settings
 from hourglass.operations.payer import Payer
-from hourglass.operations.project.feed_settings import FeedConfig
 from hourglass.operations.project.settings import ProjectConfig, find_project, load_project
-from hourglass.operations.registration import find_unlisted_destinations
-from hourglass.operations.running_executions import MAX_VERSIONS
+from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.series import keyed_plan_of, stream_format_of
-
-
-@dataclass(frozen=True, slots=True)
-class ConnectedPhase:
-    """The phase of a version to which a feed was connected."""
-
-    version: RegisteredWorkflow
-    index: PhaseIndex
-
-    @property
-    def phase(self) -> PhaseDefinition:
-        """The phase's definition in that version."""
-        return self.version.definition.phases[self.index]
-
-    @property
-    def terms(self) -> tuple[object, ...]:
-        """The properties of the phase that a feed's immutable terms depend on."""
-        phase = self.phase
-        if not phase.is_stream:
-            return (self.index,)
-        keyed, operator_set = keyed_plan_of(phase), self.version.operator_set(self.index)
-        return self.index, operator_set, stream_format_of(phase.metadata), keyed and keyed.interval_s
-
-
-@dataclass(slots=True)
-class DeclaredFeed:
-    """A declared feed on one of its chains."""
-
-    name: str
-    config: FeedConfig
-    workflow: str
-    phase: PhaseIndex
-    chain_id: int
-    destination_id: int | None
-    """The same as `chain_id`, or None on the source chain."""
-    address: Address | None = None
-    """None until the feed has been connected to a version."""
-    connected_phase: ConnectedPhase | None = None
-    """The phase to which the feed was last connected."""
-
-    @property
-    def consumer(self) -> Consumer:
-        """The feed as its phase's consumer."""
-        assert self.address is not None
-        return Consumer(self.address, self.config.gas_limit, self.destination_id)
 
 
 async def find_feeds(
@@ -98,7 +54,15 @@ async def find_feeds(
             index = choose_phase(config, integers, definition)
             for chain_id in dict.fromkeys(config.chains or (*known, *unlisted)):
                 destination_id = None if chain_id == source_id else chain_id
-                feed = DeclaredFeed(name, config, definition.name, index, chain_id, destination_id)
+                feed = DeclaredFeed(
+                    name,
+                    config,
+                    definition.name,
+                    index,
+                    definition.phases[index].name,
+                    chain_id,
+                    destination_id,
+                )
                 if connection := await _last_connected(payer, feed, definition):
                     feed.connected_phase, feed.address = connection
                 # On such a chain, a consumer that `deliver_to` names is not the feed.
@@ -116,34 +80,34 @@ async def find_feeds(
 async def find_workflow_feeds(
     payer: Payer, project: ProjectConfig, workflow: Workflow, definition: WorkflowDefinition
 ) -> list[DeclaredFeed]:
-    """Like `find_feeds`, for a workflow whose code is loaded, so that its result types can be checked."""
+    """Like `find_feeds`, for a workflow that is about to be registered.
+
+    Raises ConfigError if a feed's phase returns no prices, or has another name or number than it had.
+    """
     feeds = await find_feeds(payer, project, integer_phases(workflow), definition)
     for feed in feeds:
         with naming_settings(f"feeds.{feed.name}"):
-            require_prices(workflow, definition.phases[feed.phase].name)
+            require_prices(workflow, feed.phase_name)
+            _require_same_phase(feed, feeds)
     return feeds
 
 
-def find_renamed_phases(
-    definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]
-) -> list[tuple[int, str]]:
-    """Return the chain and a description of each feed that a registration would connect to a phase of another name.
-
-    A feed knows only its phase's number, so a renamed phase looks the same as another price that takes its place.
-    """
-    return [
-        (
-            feed.chain_id,
-            (
-                f"Give the feed {feed.name}, {feed.address}, the values of {new!r} instead of {old!r}. If that is "
-                "another price, add the address to the feed's `replaces` first."
-            ),
+def _require_same_phase(feed: DeclaredFeed, feeds: Sequence[DeclaredFeed]) -> None:
+    """A feed knows only its phase's number, so a renamed phase looks the same as another price that takes its place."""
+    if (old := feed.connected_phase) is None or (old.index, old.phase.name) == (feed.phase, feed.phase_name):
+        return
+    addresses = ", ".join(f'"{each.address}"' for each in feeds if each.name == feed.name and each.address)
+    if old.index != feed.phase:
+        change = f"and {feed.phase_name!r} is now number {feed.phase}. Restore the order of the phases"
+    else:
+        change = (
+            f"which was {old.phase.name!r} and would be {feed.phase_name!r}. If the values mean the same, give the "
+            f'phase `name="{old.phase.name}"`'
         )
-        for feed in feeds
-        if feed.workflow == definition.name
-        and feed.connected_phase is not None
-        and (old := feed.connected_phase.phase.name) != (new := definition.phases[feed.phase].name)
-    ]
+    raise invalid_config_error(
+        f"The feed accepts only phase number {old.index}, {change}. To deploy a successor instead, add {addresses} "
+        "to `replaces`, and run `hourglass release publish`."
+    )
 
 
 def describe_unreadable_chains(payer: Payer, feeds: Sequence[DeclaredFeed]) -> list[str]:
@@ -157,38 +121,14 @@ def describe_unreadable_chains(payer: Payer, feeds: Sequence[DeclaredFeed]) -> l
     ]
 
 
-def consumer_slots(definition: WorkflowDefinition, source_id: int) -> dict[tuple[PhaseIndex, int], Consumer]:
-    """Return a definition's consumers by phase and chain ID."""
-    return {
-        (PhaseIndex(index), consumer.chain_id or source_id): consumer
-        for index, phase in enumerate(definition.phases)
-        for consumer in filter(None, (phase.consumer, *phase.remote_consumers))
-    }
-
-
-def with_feeds(definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]) -> WorkflowDefinition:
-    """Return the definition with its existing feeds as consumers. Its hash does not change."""
-    phases = list(definition.phases)
-    for feed in feeds:
-        if feed.address is None or feed.workflow != definition.name:
-            continue
-        phase = phases[feed.phase]
-        if feed.destination_id is None:
-            phases[feed.phase] = replace(phase, consumer=feed.consumer)
-        else:
-            others = (each for each in phase.remote_consumers if each.chain_id != feed.destination_id)
-            phases[feed.phase] = replace(phase, remote_consumers=(*others, feed.consumer))
-    return replace(definition, phases=tuple(phases))
-
-
 async def keep_declared_feeds(
     payer: Payer, workflow: Workflow, definition: WorkflowDefinition, *, search_destinations: bool = False
 ) -> WorkflowDefinition:
     """Return the definition with its project's existing feeds, and warn about each consumer that it still changes.
 
     The project is the one that contains the workflow's code, or else the current folder. `search_destinations` is as
-    for `register`. Raises ChainError. Raises ConfigError if a feed's phase has moved, or if the project file is
-    unusable and a consumer would change.
+    for `register`. Raises ChainError. Raises ConfigError if a feed's phase or decimals have changed, or if the
+    project file is unusable and a consumer would change.
     """
     if await payer.chain.latest_workflow(payer.address, definition.name) is None:
         return definition
@@ -200,17 +140,9 @@ async def keep_declared_feeds(
             raise
         return definition
     feeds = await find_workflow_feeds(payer, project, workflow, definition)
-    for feed in feeds:
-        if feed.connected_phase is not None and (index := feed.connected_phase.index) != feed.phase:
-            raise invalid_config_error(
-                f"The feed {feed.name} on chain {feed.chain_id} accepts only phase number {index}, and "
-                f"{definition.phases[feed.phase].name!r} is now number {feed.phase}. Restore the order of the phases, "
-                f'or add "{feed.address}" to the feed\'s `replaces` and run `hourglass release publish`.'
-            )
+    await require_same_scales(payer, feeds)
     for text in describe_unreadable_chains(payer, feeds):
         payer.progress.note(text)
-    for chain_id, text in find_renamed_phases(definition, feeds):
-        payer.progress.note(f"! The registration changes a consumer on chain {chain_id}: {text}")
     definition = with_feeds(definition, feeds)
     await warn_about_consumer_changes(payer, definition, search_destinations)
     return definition
@@ -225,166 +157,6 @@ def _project_of(workflow: Workflow) -> Path | None:
     return None
 
 
-async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> WorkflowDefinition:
-    """Return an earlier release's definition with the current project's feeds, which may be newer than that release.
-
-    Runs none of the project's code. A broken project file causes only a warning. Raises ChainError.
-    """
-    try:
-        folder = payer.project or find_project()
-        if folder is None or not (project := load_project(folder)).feeds:
-            return restored
-        if (latest := await payer.chain.latest_workflow(payer.address, restored.name)) is None:
-            return restored
-        connected = await _phases_with_consumers(payer, restored)
-    except ConfigError as error:
-        payer.progress.note(f"! The project's `feeds` are not taken into account. {error.detail}")
-        return restored
-    feeds = []
-    # The file may declare a feed for a phase that is not published yet, which must not affect the other feeds.
-    for name, config in project.feeds.items():
-        try:
-            single = project.model_copy(update={"feeds": {name: config}})
-            feeds += await find_feeds(payer, single, connected, latest.definition)
-        except ConfigError as error:
-            payer.progress.note(f"! The feed {name} is not taken into account. {error.detail}")
-    for text in describe_unreadable_chains(payer, feeds):
-        payer.progress.note(text)
-    version, kept = replace(latest, definition=restored), []
-    for feed in feeds:
-        if _can_follow(feed, version, latest.definition.phases[feed.phase].name):
-            kept.append(feed)
-        elif feed.address is not None:
-            payer.progress.note(
-                f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, was made for another phase than "
-                "this release has, so the release's own consumer is restored."
-            )
-    kept = await _without_other_scales(payer, kept, restored)
-    for feed in kept:
-        _warn_about_threshold(payer, feed, restored)
-    return with_feeds(restored, kept)
-
-
-async def _without_other_scales(
-    payer: Payer, feeds: Sequence[DeclaredFeed], restored: WorkflowDefinition
-) -> list[DeclaredFeed]:
-    """Leave out the feeds that may have other decimals than a release's own consumers, and would misread its prices.
-
-    A feed has the same decimals on all its chains, so one chain decides for those where the release had no consumer.
-    """
-    own, kept = consumer_slots(restored, payer.chain.chain_id), list[DeclaredFeed]()
-    for name in dict.fromkeys(feed.name for feed in feeds):
-        copies = [feed for feed in feeds if feed.name == name]
-        pairs = {
-            feed.chain_id: (old.account, feed.consumer.account)
-            for feed in copies
-            if (old := own.get((feed.phase, feed.chain_id))) and old.account != feed.address
-        }
-        agrees = await have_same_scale(payer, pairs)
-        for feed in copies:
-            if agrees is False:
-                payer.progress.note(
-                    f"! The feed {name} on chain {feed.chain_id}, {feed.address}, has other decimals than this "
-                    "release's feed had, so it is disconnected. If its decimals do fit, publish that release's code."
-                )
-            elif agrees is None and feed.chain_id in pairs:
-                payer.progress.note(
-                    f"! The decimals of the feed {name} on chain {feed.chain_id}, {feed.address}, cannot be read, so "
-                    "the release's own consumer is restored. Run this command again once that chain is reachable."
-                )
-            else:
-                kept.append(feed)
-    return kept
-
-
-def _warn_about_threshold(payer: Payer, feed: DeclaredFeed, restored: WorkflowDefinition) -> None:
-    """Warn if a stream's feed is newer than a release, and was connected to a phase with a higher threshold.
-
-    The feed itself is not read, because a rollback must work while the feed's chain is unreachable.
-    """
-    assert feed.connected_phase is not None
-    phase, threshold = restored.phases[feed.phase], feed.connected_phase.phase.consensus_threshold
-    own = consumer_slots(restored, payer.chain.chain_id).get((feed.phase, feed.chain_id))
-    is_newer = own is None or own.account != feed.address
-    if is_newer and phase.is_stream and threshold > phase.consensus_threshold:
-        payer.progress.note(
-            f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, may need a threshold of "
-            f"{threshold / 100:g}%, and this release has {phase.consensus_threshold / 100:g}%. If the feed rejects "
-            "its values, publish that release's code with the higher threshold."
-        )
-
-
-async def _phases_with_consumers(payer: Payer, restored: WorkflowDefinition) -> set[str]:
-    """Return the names of the phases that may have a feed. The chain has no result types to choose them by.
-
-    An interrupted rollback leaves a version without consumers, so the version that it replaced is read too.
-    """
-    names, digest = set[str](), definition_hash(restored)
-    async for version in _versions_newest_first(payer, restored.name):
-        consumers = await read_consumers(payer, version, search_destinations=True)
-        names.update(version.definition.phases[index].name for index, _ in consumers)
-        if version.definition_hash != digest:
-            break
-    return names
-
-
-def _can_follow(feed: DeclaredFeed, version: RegisteredWorkflow, phase: str) -> bool:
-    """Return True if an existing feed accepts the values of a version's phase with this name."""
-    names = [each.name for each in version.definition.phases]
-    return (
-        feed.connected_phase is not None
-        and names[feed.phase : feed.phase + 1] == [phase]
-        and feed.connected_phase.terms == ConnectedPhase(version, feed.phase).terms
-    )
-
-
-async def find_consumer_changes(
-    payer: Payer, definition: WorkflowDefinition, search_destinations: bool = False
-) -> list[tuple[int, str]]:
-    """Return the chain and a description of each consumer that a registration would disconnect or change."""
-    if (latest := await payer.chain.latest_workflow(payer.address, definition.name)) is None:
-        return []
-    slots, changes = consumer_slots(definition, payer.chain.chain_id), []
-    kept = {(chain_id, consumer.account): consumer for (_, chain_id), consumer in slots.items()}
-    for (_, chain_id), current in (await read_consumers(payer, latest, search_destinations)).items():
-        if (wanted := kept.get((chain_id, current.account))) is None:
-            text = f"Disconnect {current.account}. It gets no more values of {definition.name}."
-        elif wanted.gas_limit != current.gas_limit:
-            text = f"Change the gas limit of {current.account} from {current.gas_limit:,} to {wanted.gas_limit:,}."
-        else:
-            continue
-        changes.append((chain_id, text))
-    return changes
-
-
-async def warn_about_consumer_changes(
-    payer: Payer, definition: WorkflowDefinition, search_destinations: bool = False
-) -> None:
-    """Report the changes of `find_consumer_changes`, for a command that shows no plan."""
-    for chain_id, text in await find_consumer_changes(payer, definition, search_destinations):
-        payer.progress.note(f"! The registration changes a consumer on chain {chain_id}: {text}")
-
-
-async def read_consumers(
-    payer: Payer, version: RegisteredWorkflow, search_destinations: bool = False
-) -> dict[tuple[PhaseIndex, int], Consumer]:
-    """Return a version's consumers by phase and chain ID. Raises ChainError.
-
-    Without `search_destinations`, only the network's chains are read.
-    """
-    chain_ids = [other.chain_id for other in payer.network.chains]
-    if payer.network.chain.deliveries is not None:
-        chain_ids.insert(0, payer.chain.chain_id)
-    if search_destinations:
-        chain_ids += await find_unlisted_destinations(payer, version.workflow_id)
-    return {
-        (index, chain_id): consumer
-        for index in map(PhaseIndex, range(len(version.definition.phases)))
-        for chain_id in chain_ids
-        if (consumer := await read_consumer(payer, version, index, chain_id))
-    }
-
-
 async def _last_connected(
     payer: Payer, feed: DeclaredFeed, definition: WorkflowDefinition
 ) -> tuple[ConnectedPhase, Address] | None:
@@ -393,8 +165,8 @@ async def _last_connected(
     Earlier versions are searched too, because a run may have stopped between a registration and its consumers.
     """
     is_replaced, successor = False, None
-    current, phase = {each.name for each in definition.phases}, definition.phases[feed.phase].name
-    async for version in _versions_newest_first(payer, feed.workflow):
+    current, phase = {each.name for each in definition.phases}, feed.phase_name
+    async for version in versions_newest_first(payer.chain, payer.address, feed.workflow):
         names = [each.name for each in version.definition.phases]
         # A feed whose phase has moved must be found, so that the move is refused.
         index = PhaseIndex(names.index(phase)) if phase in names else feed.phase
@@ -413,14 +185,3 @@ async def _last_connected(
         elif successor is None:
             successor = ConnectedPhase(version, index), found.account
     return None
-
-
-async def _versions_newest_first(payer: Payer, name: str) -> AsyncIterator[RegisteredWorkflow]:
-    chain = payer.chain
-    if (latest := await chain.latest_workflow(payer.address, name)) is None:
-        return
-    yield latest
-    identity = chain.chain_id, chain.state_machine, payer.address, name
-    for number in range(latest.version - 1, max(0, latest.version - MAX_VERSIONS), -1):
-        if version := await chain.workflow(workflow_id(*identity, number)):
-            yield version

@@ -8,10 +8,9 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
-from hourglass.operations.declared.connected import DeclaredFeed
+from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.feed_kinds import FeedDesign, design_feed
 from hourglass.operations.declared.plan import FeedAddress, Plan, Step
-from hourglass.operations.declared.scales import require_same_scale
 from hourglass.operations.declared.terms import (
     describe_rules,
     describe_terms,
@@ -228,7 +227,6 @@ class PolicyPlanner:
     async def _plan_feed(self, feed: DeclaredFeed) -> None:
         design = await self._design(feed, is_new=True)
         await self._check_min_stake(design)
-        await require_same_scale(self.site, self.version, feed.config)
         self._warn_unless_pushed(feed)
 
         async def deploy() -> None:

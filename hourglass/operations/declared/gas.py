@@ -6,7 +6,10 @@ from dataclasses import dataclass
 from hourglass.chain.fees.gas_deposits import GasDeposits, GasTarget
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import WEI_PER_GWEI
-from hourglass.operations.declared.connected import DeclaredFeed, consumer_slots
+from hourglass.operations.consumer_lookup import (
+    consumer_slots,
+)
+from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.gas_deposits import (

@@ -8,23 +8,20 @@ from pathlib import Path
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ChainError, ConfigError
-from hourglass.operations.declared.connected import (
-    DeclaredFeed,
+from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
+from hourglass.operations.consumer_lookup import (
     consumer_slots,
-    describe_unreadable_chains,
-    find_consumer_changes,
-    find_renamed_phases,
-    find_workflow_feeds,
-    warn_about_consumer_changes,
-    with_feeds,
 )
+from hourglass.operations.declared.connected import describe_unreadable_chains, find_workflow_feeds
+from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, plan_gas
 from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.scales import require_same_scales
 from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
 from hourglass.operations.feeds.site import Site, open_site
 from hourglass.operations.payer import Payer
-from hourglass.operations.project.feed_settings import decode_payload
+from hourglass.operations.project.feed_settings import FeedConfig, decode_payload
 from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
@@ -54,6 +51,8 @@ class Declarations:
     _confirmed: set[tuple[int, str]] = field(default_factory=set)
     _noted: set[str] = field(default_factory=set)
     _lacked_funds: bool = False
+    _compared: Mapping[str, FeedConfig] = field(default_factory=dict)
+    """The declarations whose decimals were compared with earlier feeds, which takes a search of the logs."""
 
     async def review(self) -> tuple[Plan, list[WorkflowDefinition]]:
         """Report the plan and get consent. Return it with the definitions to register, which name the existing feeds.
@@ -113,6 +112,9 @@ class Declarations:
             for feed in await find_workflow_feeds(payer, project, workflow, definition)
         ]
         self._check_chains(feeds)
+        if project.feeds != self._compared:
+            await require_same_scales(payer, feeds)
+            self._compared = project.feeds
         plan.notes += describe_unreadable_chains(payer, feeds)
         async with AsyncExitStack() as stack:
             sites: dict[int, Site] = {payer.chain.chain_id: Site(payer, payer)}
@@ -201,8 +203,7 @@ class Declarations:
                 await PolicyPlanner(plan, project, self.folder, name, sites[chain_id], version).add_steps(
                     users
                 )
-            changes = await find_consumer_changes(self.payer, version.definition)
-            for chain_id, text in (*changes, *find_renamed_phases(version.definition, feeds)):
+            for chain_id, text in await find_consumer_changes(self.payer, version.definition):
                 plan.steps.append(Step(chain_id, text, None))
 
     async def _plan_gas(

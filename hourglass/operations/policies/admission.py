@@ -16,9 +16,7 @@ from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
-from hourglass.operations.policies.intervals import objection_to_intervals
-from hourglass.operations.policies.moved_phases import objection_to_moved_phases
-from hourglass.operations.policies.tolerances import objection_to_tolerances
+from hourglass.operations.policies.objections import objection_to_proposal
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
@@ -62,15 +60,9 @@ class Proposal:
             return False
         if obstacle := state.obstacle_for(account):
             raise self._refusal(obstacle)
-        if objection := await objection_to_intervals(
-            creator.chain, [creator.address], policy, self.definition
-        ):
-            raise self._refusal(objection)
-        if objection := await objection_to_tolerances(
+        if objection := await objection_to_proposal(
             creator.chain, [creator.address], policy, state, account, self.definition
         ):
-            raise self._refusal(objection)
-        if objection := await objection_to_moved_phases(creator, policy, self.definition):
             raise self._refusal(objection)
         try:
             await policy.chain.estimate_gas(policy.build_propose_call(self.definition), account)

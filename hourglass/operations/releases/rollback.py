@@ -8,14 +8,14 @@ from typing import TypeVar
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.operations.declared.connected import (
+from hourglass.operations.consumer_changes import warn_about_consumer_changes
+from hourglass.operations.consumer_lookup import (
     consumer_slots,
-    keep_feeds_in_rollback,
-    warn_about_consumer_changes,
+    find_unlisted_destinations,
 )
+from hourglass.operations.declared.rollback import keep_feeds_in_rollback
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project
-from hourglass.operations.registration import find_unlisted_destinations
 from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
 from hourglass.operations.releases.publishing import load_workflows

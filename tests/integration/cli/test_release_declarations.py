@@ -280,7 +280,7 @@ async def test_a_changed_immutable_choice_is_refused_until_the_feed_is_replaced(
         assert setting in await author.refusal()
         entry.clear()
         entry.update(before)
-    feed |= {"decimals": 8, "replaces": list(old.values())}
+    feed |= {"stale_after": "2h", "replaces": list(old.values())}
     new = feeds_of(await author.publish())
     assert tuple(new) == CHAINS
     assert not {*new.values()} & {*old.values()}
@@ -428,7 +428,7 @@ async def test_a_successor_is_reconnected_after_a_rollback_outside_the_project(
 ) -> None:
     del author.project["funding"]
     old = feeds_of(await author.publish())
-    author.project["feeds"]["Price"] |= {"decimals": 8, "replaces": list(old.values())}
+    author.project["feeds"]["Price"] |= {"stale_after": "2h", "replaces": list(old.values())}
     new = feeds_of(await author.publish(2))
     with monkeypatch.context() as outside:
         outside.chdir(author.user.folder)
@@ -503,8 +503,9 @@ async def test_a_rollback_restores_the_replaced_feed_if_its_successor_cannot_fol
 
 
 async def test_an_interrupted_rollback_keeps_the_feed_of_a_result_despite_an_unpublished_feed(
-    author: Author,
+    author: Author, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    notes: list[str] = []
     del author.project["funding"]
     author.source = SOURCE.replace('"ticker"', '"other"').replace('"rates"', '"ticker"')
     author.project["workflows"], feeds = ["w.py:rates"], author.project.pop("feeds")
@@ -515,11 +516,13 @@ async def test_an_interrupted_rollback_keeps_the_feed_of_a_result_despite_an_unp
     author.write(2)
     author.stops_after = ("registerWorkflow",)
     async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        monkeypatch.setattr(payer.progress, "note", notes.append)
         options = SwitchOptions(force=True, skips_policies=True)
         with pytest.raises(Interrupted):
             await roll_back(payer, None, None, options)
         await roll_back(payer, None, None, options)
     assert await author.connected() == (3, new)
+    assert "This release had no feed for 'rate'" in " ".join(notes)
 
 
 async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected(
@@ -563,16 +566,23 @@ async def test_a_new_phase_does_not_inherit_the_feed_of_the_phase_that_it_displa
     assert not {feed["feed"] for feed in answer["feeds"]} & {*old.values()}
 
 
-async def test_a_feed_follows_a_renamed_phase_only_with_consent(author: Author) -> None:
+async def test_no_command_gives_a_feed_a_renamed_phase(author: Author) -> None:
     del author.project["funding"]
-    feeds = feeds_of(await author.publish())
+    answer = await author.publish()
+    feeds, policy = feeds_of(answer), answer["feeds"][0]["policy"]
     author.source = SOURCE.replace("def price(", "def other(")
-    ran = await author.user.run(*author.write(), "--skip-policies")
-    assert (ran.exit_code, author.sent) == (2, [])
-    assert " ".join(ran.output.split()).count("the values of 'other' instead of 'price'") == 2
-    await author.user.ask(*author.write(), "--yes", "--skip-policies")
-    assert await author.connected() == (2, feeds)
-    assert (await author.user.ask(*author.write(), "--skip-policies"))["plan"] == []
+    for command in (
+        (*author.write(), "--yes", "--skip-policies"),
+        (*REGISTER, "w.py:ticker"),
+        ("policy", "propose", policy, "w.py:ticker"),
+    ):
+        with pytest.raises(ConfigError, match=r"was 'price' and would be 'other'.*`name=.price.`"):
+            await author.user.ask(*command)
+    assert author.sent == []
+    author.source = author.source.replace("sign_definition=True", "sign_definition=True, name='price'")
+    await author.publish()
+    assert author.sent.count("propose") == len(CHAINS)
+    assert await author.connected() == (1, feeds)
 
 
 @pytest.mark.parametrize("is_replaced", [False, True], ids=["removed", "replaced"])
@@ -595,12 +605,20 @@ async def test_a_policy_gets_no_release_that_gives_a_former_feed_another_phase(
     assert await author.connected() == (1, old)
 
 
-async def test_a_policy_gets_a_release_that_renames_the_phase_of_a_connected_feed(author: Author) -> None:
+async def test_a_policy_remembers_its_streams_without_a_connected_feed(author: Author) -> None:
     del author.project["funding"]
-    await author.publish()
+    policy = (await author.publish())["feeds"][0]["policy"]
+    del author.project["feeds"]
+    propose = "policy", "propose", policy, "w.py:ticker"
+    # The policy's current definition is admitted, but was never registered.
+    author.write(2)
+    await author.user.ask(*propose)
+    await author.safes[31_337].chain.increase_time(3_601)
+    # The latest version has the new name, but the policy has never trusted it.
     author.source = SOURCE.replace("def price(", "def other(")
-    await author.user.run(*author.write(), "--yes")
-    assert author.sent.count("propose") == len(CHAINS)
+    await author.publish()
+    with pytest.raises(ConfigError, match="was 'price' and would be 'other'"):
+        await author.user.ask(*propose)
 
 
 async def test_a_feed_is_refused_for_a_stream_without_prices(author: Author) -> None:
@@ -618,7 +636,7 @@ async def test_a_release_is_not_registered_while_the_creator_cannot_pay_the_depo
     funding = author.project.pop("funding")
     old = feeds_of(await author.publish())
     author.project["funding"] = funding | {"gas_by_chain": {31_338: {"deposit": "1000000000 ether"}}}
-    author.project["feeds"]["Price"] |= {"decimals": 8, "replaces": list(old.values())}
+    author.project["feeds"]["Price"] |= {"stale_after": "2h", "replaces": list(old.values())}
     with pytest.raises(ConfigError) as raised:
         await author.publish(2)
     assert raised.value.reason is Reason.INSUFFICIENT_FUNDS
@@ -635,14 +653,20 @@ async def test_a_rollback_warns_about_a_newer_feed_that_may_need_a_higher_thresh
     assert shown.count("may need a threshold of 90%") == 2
 
 
-async def test_a_rollback_gives_no_values_to_a_successor_with_other_decimals(author: Author) -> None:
+async def test_other_decimals_need_another_phase_name_so_that_a_rollback_cannot_rescale(
+    author: Author,
+) -> None:
     del author.project["funding"]
     feed = author.project["feeds"]["Price"]
     feed["chains"] = [31_338]
     old = feeds_of(await author.publish(3_000 * 10**2))
     # The source chain gets its first feed, which would misread the first release too.
     feed |= {"chains": list(CHAINS), "decimals": 8, "replaces": list(old.values())}
-    await author.publish(3_000 * 10**8)
+    assert f"{old[31_338]} on chain 31338 has 2 decimals" in await author.refusal()
+    with pytest.raises(ConfigError, match="has 2 decimals"):
+        await author.user.ask(*REGISTER, "w.py:ticker")
+    author.source = SOURCE.replace("def price(", "def finer(")
+    assert tuple(feeds_of(await author.publish(3_000 * 10**8))) == CHAINS
     for _ in range(2):
         author.sent.clear()
         await author.user.run("release", "rollback", "--force", "--no-wait")
@@ -650,21 +674,22 @@ async def test_a_rollback_gives_no_values_to_a_successor_with_other_decimals(aut
         assert await author.connected() == (3, {31_337: None} | old)
 
 
-async def test_a_policy_gets_no_release_with_other_decimals_than_its_replaced_feed(author: Author) -> None:
+async def test_a_phase_keeps_its_decimals_after_its_feed_was_removed(author: Author) -> None:
     del author.project["funding"]
-    author.source, feeds = with_first_stream("ether"), author.project["feeds"]
-    feeds["Price"] |= {"phase": "price", "chains": [31_337]}
-    feeds["Ether"] = feeds["Price"] | {"phase": "ether"}
-    old = feeds_of(await author.publish(3_000 * 10**2))
-    # The feed Ether keeps the policy in use, so anyone could submit the new values to the replaced feed.
-    feeds["Price"] |= {"decimals": 8, "replaces": list(old.values())}
-    with pytest.raises(ConfigError, match=f"{old[31_337]} has 2 decimals"):
-        await author.publish(3_000 * 10**8)
-    assert author.sent == []
-    # Without a new release, the values keep their scale, and the successor only corrects the setting.
-    assert feeds_of(await author.publish(3_000 * 10**2)) != old
-    await author.publish(3_001 * 10**2)
-    assert "propose" in author.sent
+    feeds = author.project["feeds"]
+    feed = feeds["Price"]
+    feed["chains"], feeds["Other"] = [31_338], feed | {"chains": [31_337], "decimals": 8}
+    assert "is 8, but the feed Price has 2 decimals" in await author.refusal()
+    del feeds["Other"]
+    old = feeds_of(await author.publish())
+    # Without a new version, only an event records the removed feed.
+    feeds.clear()
+    await author.publish()
+    assert await author.connected() == (1, dict.fromkeys(CHAINS))
+    feeds["Other"] = feed | {"chains": [31_337], "decimals": 8}
+    assert f"{old[31_338]} on chain 31338 has 2 decimals" in await author.refusal()
+    feeds["Other"]["payload"] = "BTC"
+    assert tuple(feeds_of(await author.publish(), "Other")) == (31_337,)
 
 
 async def test_a_rollback_reaches_the_feeds_policies_despite_a_broken_project_file(author: Author) -> None:
@@ -681,7 +706,7 @@ async def test_a_rollback_reaches_the_feeds_policies_despite_a_broken_project_fi
     assert author.sent[:3] == ["propose", "propose", "registerWorkflow"]
 
 
-async def test_a_rollback_reconnects_a_successor_once_its_decimals_can_be_read(
+async def test_a_rollback_keeps_a_successor_on_an_unreachable_chain(
     author: Author, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     del author.project["funding"]
@@ -690,13 +715,23 @@ async def test_a_rollback_reconnects_a_successor_once_its_decimals_can_be_read(
     old = feeds_of(await author.publish())
     feed |= {"stale_after": "2h", "replaces": list(old.values())}
     new = feeds_of(await author.publish(2))
-    with monkeypatch.context() as outage:
-        error = ChainError(Reason.WRONG_CHAIN, "The endpoint serves another chain.")
-        outage.setattr(EvmRemoteDeliveries, "read_config", AsyncMock(side_effect=error))
-        await author.user.ask(*ROLLBACK)
-    assert await author.connected() == (3, {31_337: None} | old)
+    error = ChainError(Reason.WRONG_CHAIN, "The endpoint serves another chain.")
+    monkeypatch.setattr(EvmRemoteDeliveries, "read_config", AsyncMock(side_effect=error))
     await author.user.ask(*ROLLBACK)
     assert await author.connected() == (3, {31_337: None} | new)
+
+
+async def test_a_rollback_drops_a_feed_that_was_connected_by_hand_with_other_decimals(author: Author) -> None:
+    del author.project["funding"]
+    author.project["feeds"]["Price"]["chains"] = [31_337]
+    answer = await author.publish()
+    await author.user.ask(*author.write(2), "--yes", "--skip-policies")
+    policy = answer["feeds"][0]["policy"]
+    await author.user.ask(
+        "deploy", "stream-feed", "ticker", "--policy", policy, "--decimals", "8", "--connect"
+    )
+    assert "have had different decimals" in " ".join((await author.user.run(*ROLLBACK)).output.split())
+    assert await author.connected() == (3, {31_338: None} | feeds_of(answer))
 
 
 async def test_a_policy_that_is_listed_after_the_launch_does_not_cost_the_feed_its_address(

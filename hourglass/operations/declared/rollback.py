@@ -1,0 +1,129 @@
+"""Keeps the declared feeds connected in a rollback, although they may be newer than the restored release."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import combinations
+
+from hourglass.certificate.digests import definition_hash
+from hourglass.errors import ConfigError
+from hourglass.operations.consumer_lookup import (
+    consumer_slots,
+    read_consumers,
+)
+from hourglass.operations.declared.connected import describe_unreadable_chains, find_feeds
+from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed, with_feeds
+from hourglass.operations.declared.scales import read_deployed_scales
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.settings import find_project, load_project
+from hourglass.operations.running_executions import versions_newest_first
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+
+
+async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> WorkflowDefinition:
+    """Return an earlier release's definition with the current project's feeds, which may be newer than that release.
+
+    Runs none of the project's code. A broken project file causes only a warning. Raises ChainError.
+    """
+    try:
+        folder = payer.project or find_project()
+        if folder is None or not (project := load_project(folder)).feeds:
+            return restored
+        if (latest := await payer.chain.latest_workflow(payer.address, restored.name)) is None:
+            return restored
+        connected = await _phases_with_consumers(payer, restored)
+    except ConfigError as error:
+        payer.progress.note(f"! The project's `feeds` are not taken into account. {error.detail}")
+        return restored
+    feeds = []
+    # The file may declare a feed for a phase that is not published yet, which must not affect the other feeds.
+    for name, config in project.feeds.items():
+        try:
+            single = project.model_copy(update={"feeds": {name: config}})
+            feeds += await find_feeds(payer, single, connected, latest.definition)
+        except ConfigError as error:
+            payer.progress.note(f"! The feed {name} is not taken into account. {error.detail}")
+    for text in describe_unreadable_chains(payer, feeds):
+        payer.progress.note(text)
+    version, kept = replace(latest, definition=restored), []
+    for feed in feeds:
+        if _can_follow(feed, version):
+            kept.append(replace(feed, phase_name=restored.phases[feed.phase].name))
+        elif feed.address is not None:
+            payer.progress.note(
+                f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, was made for another phase than "
+                "this release has, so the release's own consumer is restored."
+            )
+    kept = await _without_other_scales(payer, kept, restored)
+    _warn_about_unknown_scales(payer, kept, restored)
+    for feed in kept:
+        _warn_about_threshold(payer, feed, restored)
+    return with_feeds(restored, kept)
+
+
+async def _without_other_scales(
+    payer: Payer, feeds: Sequence[DeclaredFeed], restored: WorkflowDefinition
+) -> list[DeclaredFeed]:
+    """Leave out the feeds of a phase that has had several scales, because someone connected a feed by hand."""
+    own = consumer_slots(restored, payer.chain.chain_id)
+    if {feed.address for feed in feeds} <= {consumer.account for consumer in own.values()}:
+        return list(feeds)
+    scales = await read_deployed_scales(payer, feeds)
+    mixed = {one.phase_name for one, other in combinations(scales, 2) if one.contradicts(other)}
+    for name in sorted(mixed):
+        payer.progress.note(
+            f"! The feeds of {name!r} have had different decimals, so the release gets its own consumers back."
+        )
+    return [feed for feed in feeds if feed.phase_name not in mixed]
+
+
+def _warn_about_unknown_scales(
+    payer: Payer, feeds: Sequence[DeclaredFeed], restored: WorkflowDefinition
+) -> None:
+    """Warn if no feed has read the release's phase, so that only its name says that the scale is the same."""
+    read = {index for index, _ in consumer_slots(restored, payer.chain.chain_id)}
+    for feed in {feed.name: feed for feed in feeds if feed.phase not in read}.values():
+        payer.progress.note(
+            f"! This release had no feed for {feed.phase_name!r}. The feed {feed.name} will read its values, so they "
+            "must have the same scale as today's."
+        )
+
+
+def _warn_about_threshold(payer: Payer, feed: DeclaredFeed, restored: WorkflowDefinition) -> None:
+    """Warn if a stream's feed is newer than a release, and was connected to a phase with a higher threshold.
+
+    The feed itself is not read, because a rollback must work while the feed's chain is unreachable.
+    """
+    assert feed.connected_phase is not None
+    phase, threshold = restored.phases[feed.phase], feed.connected_phase.phase.consensus_threshold
+    own = consumer_slots(restored, payer.chain.chain_id).get((feed.phase, feed.chain_id))
+    is_newer = own is None or own.account != feed.address
+    if is_newer and phase.is_stream and threshold > phase.consensus_threshold:
+        payer.progress.note(
+            f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, may need a threshold of "
+            f"{threshold / 100:g}%, and this release has {phase.consensus_threshold / 100:g}%. If the feed rejects "
+            "its values, publish that release's code with the higher threshold."
+        )
+
+
+async def _phases_with_consumers(payer: Payer, restored: WorkflowDefinition) -> set[str]:
+    """Return the names of the phases that may have a feed. The chain has no result types to choose them by.
+
+    An interrupted rollback leaves a version without consumers, so the version that it replaced is read too.
+    """
+    names, digest = set[str](), definition_hash(restored)
+    async for version in versions_newest_first(payer.chain, payer.address, restored.name):
+        consumers = await read_consumers(payer, version, search_destinations=True)
+        names.update(version.definition.phases[index].name for index, _ in consumers)
+        if version.definition_hash != digest:
+            break
+    return names
+
+
+def _can_follow(feed: DeclaredFeed, version: RegisteredWorkflow) -> bool:
+    """Return True if an existing feed accepts the values of a version."""
+    names = [each.name for each in version.definition.phases]
+    return (
+        feed.connected_phase is not None
+        and names[feed.phase : feed.phase + 1] == [feed.connected_phase.phase.name]
+        and feed.connected_phase.terms == ConnectedPhase(version, feed.phase).terms
+    )
