@@ -12,6 +12,7 @@ from hypothesis import HealthCheck, settings
 from shared_chain import SharedChain
 
 from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
+from hourglass.common.logger import _setup_callbacks
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.secrets.known import KNOWN
 from hourglass.testing.chain_under_test import ChainUnderTest
@@ -73,6 +74,8 @@ def _logs_as_they_were(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     )
     yield
     structlog.reset_defaults()
+    # A command that logged nothing has not run its set-up, which would replace a later test's `capture_logs`.
+    _setup_callbacks.clear()
 
 
 @pytest.fixture(scope="session", autouse=True)
