@@ -2,22 +2,28 @@
 
 import asyncio
 import gzip
+import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from hourglass.chain.anvil.process import AnvilProcess, anvil_command
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
 
 DEFAULT_CHAIN_ID = 31_337
+LARGE_TEMPORARY_FILES = "/var/tmp"
+"""The parent of anvil's state folder, unless TMPDIR is set. The states take gigabytes, and /tmp is often in memory."""
 
 
 @dataclass(slots=True)
 class Anvil(DevelopmentChain):
     """A running anvil. `accounts` are its funded development accounts, whose keys are public."""
 
+    state_folder: Path
+    """The folder in which anvil stores the states of old blocks. It is deleted on exit, which anvil does not do."""
     _process: AnvilProcess
 
     @classmethod
@@ -44,11 +50,13 @@ class Anvil(DevelopmentChain):
             arguments += ["--timestamp", str(genesis_timestamp)]
         if ipc is not None:
             arguments += ["--ipc", str(ipc)]
-        process = await AnvilProcess.start((*arguments, *extra_arguments), "--port", str(port or 0))
         async with AsyncExitStack() as stack:
+            state_folder = stack.enter_context(_create_state_folder())
+            arguments += ["--cache-path", state_folder, *extra_arguments]
+            process = await AnvilProcess.start(tuple(arguments), "--port", str(port or 0))
             stack.push_async_callback(process.stop)
             rpc = await stack.enter_async_context(open_rpc(f"http://{process.address}", RPC_TIMEOUT_S))
-            anvil = cls(rpc.url, chain_id, process.accounts, rpc, process)
+            anvil = cls(rpc.url, chain_id, process.accounts, rpc, Path(state_folder), process)
             # Disable per-request logging, since the output is discarded.
             await anvil.request("anvil_setLoggingEnabled", False)
             # `up` may have replaced the process by the time the context exits.
@@ -80,3 +88,9 @@ class Anvil(DevelopmentChain):
         self._process = await AnvilProcess.start(
             self._process.arguments, "--port", port, "--load-state", str(state)
         )
+
+
+def _create_state_folder() -> TemporaryDirectory[str]:
+    use_default = os.environ.get("TMPDIR") or not os.access(LARGE_TEMPORARY_FILES, os.W_OK)
+    parent = None if use_default else LARGE_TEMPORARY_FILES
+    return TemporaryDirectory(prefix="hourglass-anvil-", dir=parent, ignore_cleanup_errors=True)

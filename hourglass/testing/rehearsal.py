@@ -17,6 +17,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
 from hourglass.testing.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
+from hourglass.testing.state_history import UNLIMITED_HISTORY, StateHistory
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 STRATEGY = Address(keccak(b"hourglass local strategy")[-ADDRESS_BYTES:])
@@ -46,6 +47,10 @@ class Rehearsal:
     """The stand-ins on the stake chain. The verifiers have the same addresses on the destination chain."""
     _transported: dict[SetKey, tuple[Any, int]] = field(default_factory=dict)
     _mines_at_once: bool = True
+    _histories: list[StateHistory] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._histories = [StateHistory(chain) for chain in self.chains]
 
     def chain_settings(self, chain: Anvil) -> dict[str, Any]:
         """Return a chain's entry for an AVS file."""
@@ -54,7 +59,7 @@ class Rehearsal:
         return {"chain_id": chain.chain_id, "rpc_url": chain.rpc_url, "eigenlayer": eigenlayer}
 
     async def keep_running(self, announce: Callable[[str], None], block_s: float) -> None:
-        """Mine blocks, and transport each table that has changed, until cancelled.
+        """Mine blocks, transport each table that has changed, and delete old states, until cancelled.
 
         `block_s` is the stake chain's block time, and the destination chain is at least as fast as Base. With 0, both
         chains mine each transaction at once.
@@ -68,11 +73,17 @@ class Rehearsal:
                 await asyncio.sleep(step_s - clock() % step_s)
                 await self.chains[1].mine()
             await self.chains[0].mine()
+            await self.prune_states()
             try:
                 for avs, number in await self.transport_tables():
                     announce(f"Transported the table of operator set {number} of {avs}.")
             except ChainError as error:
                 announce(f"A table was not transported, and will be tried again: {error}")
+
+    async def prune_states(self) -> None:
+        """Delete the states of old blocks, except those from which tables are rebuilt. Raises ChainError."""
+        for history in self._histories:
+            await history.prune()
 
     async def _set_automine(self, enabled: bool) -> None:
         await asyncio.gather(*(chain.set_automine(enabled) for chain in self.chains))
@@ -121,6 +132,8 @@ class Rehearsal:
         return [row for row in rows if any(row[1])]
 
     async def _publish_bn254(self, key: SetKey, info: Any, staleness_s: int, block: int) -> int:
+        # Nodes rebuild the table from this block's state, also after a later table while an execution still uses it.
+        self._histories[0].kept_blocks.add(block)
         timestamp, verifier = await self._next_timestamp(), Address.parse(str(self.addresses.bn254_verifier))
         for chain in self.chains:
             script = await DeploymentScript.for_account(chain, chain.accounts[0])
@@ -164,7 +177,10 @@ class Rehearsal:
 @asynccontextmanager
 async def start_rehearsal(chain_id: int = DEFAULT_CHAIN_ID) -> AsyncIterator[Rehearsal]:
     """Start chains with this ID and the next, and deploy the stand-ins. Raises ConfigError or ChainError."""
-    async with Anvil.start(chain_id=chain_id) as stake, Anvil.start(chain_id=chain_id + 1) as destination:
+    async with (
+        Anvil.start(chain_id=chain_id, extra_arguments=UNLIMITED_HISTORY) as stake,
+        Anvil.start(chain_id=chain_id + 1, extra_arguments=UNLIMITED_HISTORY) as destination,
+    ):
         scripts = [
             await DeploymentScript.for_account(chain, chain.accounts[0]) for chain in (stake, destination)
         ]

@@ -51,6 +51,8 @@ func main() {
 	chainID := flag.Int64("chain-id", 31_337, "")
 	blockTime := flag.Float64("block-time", 0, "")
 	flag.Bool("mixed-mining", false, "always so: blocks come with transactions, too")
+	flag.String("cache-path", "", "ignored: no state is written to disk")
+	flag.Uint64("max-persisted-states", 0, "ignored: no state is written to disk")
 	timestamp := flag.Int64("timestamp", 0, "")
 	flag.Parse()
 

@@ -43,6 +43,8 @@ async def test_a_chain_ends_when_it_is_left_and_leaves_nothing_behind(
     async with Anvil.start(chain_id=4_242) as anvil:
         assert int(await anvil.request("eth_chainId"), 16) == 4_242
         url = anvil.rpc_url
+        assert anvil.state_folder.is_dir()
+    assert not anvil.state_folder.exists()
     with pytest.raises(ChainError) as gone:
         async with EvmChain.connect(ChainConfig(rpc_url=url, chain_id=1, state_machine=str(OPERATOR))):
             pass
@@ -117,7 +119,7 @@ async def test_contracts_stand_where_they_were_computed_to_be_with_a_table_for_e
         OperatorRegistration(OPERATOR, SecretKey(4), {2: (7,)}),
         OperatorRegistration(AGGREGATOR, SecretKey(5), {1: (0, 0)}),
     ]
-    async with Anvil.start() as anvil:
+    async with Anvil.start(extra_arguments=("--prune-history", "20")) as anvil:
         deployed = await deploy_local(anvil, registrations, [AGGREGATOR], max_staleness_s=900)
         assert deployed.admin == anvil.accounts[0]
         assert deployed.operator_table == compute_create_address(deployed.admin.address, 0)
@@ -138,6 +140,12 @@ async def test_contracts_stand_where_they_were_computed_to_be_with_a_table_for_e
                         )
                     except ChainError as error:
                         assert error.reason is Reason.TABLE_UNAVAILABLE
+        # `hourglass dev` runs for longer than anvil keeps a block's state, so its tables must not need that state.
+        await anvil.mine(40)
+        async with EvmChain.connect(config) as chain:
+            assert (
+                await chain.operator_table(tables[1].operator_set, tables[1].reference_timestamp) == tables[1]
+            )
     # Whoever has no weight is in no table.
     assert [(one.address, one.weights) for one in tables[1].operators] == [(OPERATOR, (5, 6))]
     assert [(one.address, one.weights) for one in tables[2].operators] == [(OPERATOR, (7,))]
