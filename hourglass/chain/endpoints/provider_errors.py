@@ -27,6 +27,10 @@ NO_SUCH_BLOCK = re.compile(
 )
 """Matches errors that report a missing block, as on a lagging node. Errors about a block's missing state do not match.
 """
+ANVIL_OUT_OF_RANGE = re.compile(r"block height is (\d{1,20}) but requested was (\d{1,20})")
+"""Matches anvil's error for a block beyond its head. anvil returns the same error for a state that it has deleted."""
+ANVIL_MEMORY_BLOCKS = 510
+"""The age in blocks beyond which anvil has finished moving a state to disk, so that a retry cannot find the state."""
 NON_NULL_METHODS = frozenset({"eth_call", "eth_getBalance", "eth_getCode", "eth_getLogs"})
 """Methods for which null is never a valid result. Besu returns null for them when it lacks the block."""
 OUT_OF_GAS = ("out of gas", "outofgas")
@@ -128,6 +132,8 @@ def is_already_known(message: str) -> bool:
 
 def is_missing_block_error(message: str) -> bool:
     """Return True if the error says that the endpoint does not have the requested block."""
+    if (found := ANVIL_OUT_OF_RANGE.search(message)) and int(found[1]) - int(found[2]) > ANVIL_MEMORY_BLOCKS:
+        return False
     return NO_SUCH_BLOCK.search(message.lower()) is not None
 
 

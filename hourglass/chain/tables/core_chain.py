@@ -130,8 +130,11 @@ async def _call_core_contract(
     except ChainError as cause:
         if cause.reason is not Reason.ENDPOINT_REFUSED:
             raise
+        if block is None:
+            raise ChainError(Reason.TABLE_UNAVAILABLE, cause.detail) from cause
         detail = (
-            f"{cause.detail}; the endpoint has no state of block {block}, so an archive endpoint is needed."
+            f"The table is rebuilt from the state of block {block}, which the endpoint did not return. Only an "
+            f"archive node keeps the state of old blocks. The response of {cause.detail}"
         )
         error = ChainError(Reason.TABLE_UNAVAILABLE, detail)
         error.advice = ARCHIVE_ADVICE

@@ -57,6 +57,16 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
     )
 
 
+async def require_table(chain: "EvmChain", state: "OperatorSetState") -> "AnyTable | None":
+    """Return the table in `state`, or None if the set has no table with stake.
+
+    Raises ChainError with the cause and its remedy if the table exists but cannot be read.
+    """
+    if state.table is not None or state.reference_timestamp is None or not any(state.total_weights):
+        return state.table
+    return await chain.operator_table(state.operator_set, state.reference_timestamp)
+
+
 async def read_earlier_tables(
     chain: "EvmChain",
     operator_set: OperatorSetId,

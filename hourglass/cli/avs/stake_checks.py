@@ -16,7 +16,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables
+from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
 from hourglass.cli.avs.slashing_checks import describe_tolerances, find_free_forgery, find_obstacle
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
 from hourglass.errors import ChainError
@@ -163,10 +163,10 @@ class StakeChecks:
         state = await operator_set_state(self.source, self.key)
         if state.is_disabled:
             yield fails("EigenLayer has disabled the latest table.", Reason.TABLE_DISABLED)
-        elif state.table is None:
+        elif (table := await require_table(self.source, state)) is None:
             yield unclear("There is no table whose operators could be listed.")
         else:
-            weights = [operator.weights[0] for operator in state.table.operators]
+            weights = [operator.weights[0] for operator in table.operators]
             yield grade_concentration(weights, await self.thresholds())
 
     async def check_value_at_risk(self) -> AsyncIterator[CheckResult]:

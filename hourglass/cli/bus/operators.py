@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from hourglass.avs.open_attempts import OpenAttempt, find_open_attempts
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.acceptance import TableId
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import TerminalProgress
 from hourglass.common.timestamps import format_timestamp
@@ -63,16 +63,22 @@ async def _read_latest_members(
                 "table, omit the set, or name each --operator."
             )
             raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
-        if state.reference_timestamp is None or not any(state.total_weights):
+        try:
+            table = await require_table(chain, state)
+        except ChainError as cause:
+            detail = (
+                f"The bus is unchanged, because the operators in {operator_set} are unknown. {cause.detail}"
+            )
+            error = ConfigError(cause.reason, detail)
+            error.advice = f"{cause.advice} Or name each --operator."
+            raise error from cause
+        if table is None or not any(state.total_weights):
             # A new AVS needs its bus, and the bus's certificate, before it invites operators.
             print_note(
                 f"! {operator_set} has no operator in its table yet. Run this command again once it has."
             )
             continue
-        if state.table is None:
-            detail = f"The operators in {operator_set} are unknown: set `chain.eigenlayer`, or name each --operator."
-            raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
-        members[TableId(operator_set, state.reference_timestamp)] = state.table.members
+        members[TableId(operator_set, table.reference_timestamp)] = table.members
     return members
 
 

@@ -12,7 +12,7 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.evidence import Equivocation, Statement, is_covered_by_commitment
 from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
 from hourglass.chain.equivocation_judge import Judge
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument, parse_operator_set, read_file
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
@@ -147,7 +147,7 @@ async def commitments(
     )
     contract = Judge(chain, address)
     await _require_cross_round_support(contract)
-    table = (await operator_set_state(chain, set_id)).table
+    table = await require_table(chain, await operator_set_state(chain, set_id))
     if table is None:
         raise invalid_config_error(f"Operator set {set_id} has no operator table: check its AVS and number.")
     rows = []

@@ -132,7 +132,13 @@ def test_nodes_say_in_many_ways_that_they_lack_a_block(message: str) -> None:
     assert is_missing_block_error(message)
 
 
-@pytest.mark.parametrize("message", ["missing trie node 5a1c", "out of gas", "method not found", ""])
+@pytest.mark.parametrize(
+    "message",
+    [
+        *("missing trie node 5a1c", "out of gas", "method not found", ""),
+        "BlockOutOfRangeError: block height is 7200 but requested was 90",  # anvil, for a deleted state
+    ],
+)
 def test_other_refusals_are_not_about_a_block(message: str) -> None:
     assert not is_missing_block_error(message)
 
