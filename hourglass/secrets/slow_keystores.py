@@ -12,7 +12,8 @@ WARN_AFTER_S = 1.5
 """Delay before the warning. Keystores with standard parameters take up to a second."""
 CAUSE = "its scrypt or PBKDF2 parameters are expensive, which protects its password, or the machine is busy"
 ADVICE = (
-    "If another program wrote it, run `hourglass keys import` to write a keystore with standard parameters."
+    "A keystore that `hourglass` wrote needs no action. For another program's keystore, "
+    "`hourglass keys import NEW_FILE --from FILE` writes a copy with standard parameters."
 )
 
 log = Logger()

@@ -35,9 +35,13 @@ from hourglass.errors import ChainError, HourglassError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe.simulation import is_safe
+from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 
+REHEARSAL_HINT = (
+    "A rehearsal has no Safe contracts: pass --key with the `account.key` of one of its operators instead."
+)
 ROUNDS = 3
 """The account, the keys and allocations, and the membership. Each round's calls depend on the previous round."""
 BUS_TIMEOUT_S = 3.0
@@ -76,9 +80,10 @@ class JoinRun:
                 values["committed_to_judge"] = True
                 config = config.model_copy(update={"committed_to_judge": True})
             if self.safe and not await is_safe(rpc, self.safe.address):
+                rehearsal = f" {REHEARSAL_HINT}" if stake.chain_id == LOCAL_CHAIN else ""
                 raise invalid_config_error(
                     f"{self.safe.address} is not a Safe on chain {stake.chain_id}. Check the address, or deploy the "
-                    "Safe there."
+                    f"Safe there.{rehearsal}"
                 )
             self.home.save(values, config, given)
             joining = await self._open_joining(core, config, exposures, stack)

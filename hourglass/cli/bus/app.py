@@ -1,5 +1,6 @@
 """`hourglass bus`: generates node keys, and NATS server configuration that admits only those nodes."""
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
@@ -8,8 +9,8 @@ import typer
 
 from hourglass.bus.buckets import MIB
 from hourglass.bus.node_keys import new_seed, public_key
-from hourglass.bus.secured_bus import BusChanges, has_operators, write_bus_config
-from hourglass.bus.server_files import MAIN_CONFIG, has_monitoring_port, server_folder
+from hourglass.bus.secured_bus import BusChanges, BusMember, has_operators, write_bus_config
+from hourglass.bus.server_files import MAIN_CONFIG, SEED, has_monitoring_port, server_folder
 from hourglass.bus.topology import MONITOR_PORT, Topology
 from hourglass.cli.bus.buckets import buckets
 from hourglass.cli.bus.members import NamedMembers, find_members
@@ -250,7 +251,7 @@ async def init(
     save_options(folder, options)
     print_rows(output, f"Nodes of the bus in {folder}", _format_change_rows(changes))
     if output is Format.table:
-        typer.echo(_format_next_steps(folder, topology, changes))
+        typer.echo(_format_next_steps(folder, topology, members, changes))
         if options.authors:
             typer.echo(
                 f"Keep {folder}/nodes/bucket-* to yourself. Once the servers run with these files, create the "
@@ -271,13 +272,34 @@ def _format_change_rows(changes: BusChanges) -> list[dict[str, str]]:
     ]
 
 
-def _format_next_steps(folder: Path, topology: Topology, changes: BusChanges) -> str:
+def _format_missing_keys(folder: Path, members: Sequence[BusMember]) -> list[str]:
+    """Name the nodes whose private key is still in the folder. The keys of the buckets belong there."""
+    names = sorted(
+        member.name
+        for member in members
+        if not member.access.configures_bucket and (folder / "nodes" / member.name / SEED).exists()
+    )
+    if not names:
+        return []
+    return [
+        "These nodes have sent no key of their own:",
+        *(f"  {name}" for name in names),
+        (
+            "If a node joins with the invitation, run this command again with the --public-key that `hourglass avs "
+            f"join` prints. Send any other node the files in {folder}/nodes/NODE, and then delete its {SEED} there."
+        ),
+    ]
+
+
+def _format_next_steps(
+    folder: Path, topology: Topology, members: Sequence[BusMember], changes: BusChanges
+) -> str:
     is_standalone = not topology.servers[0].name
     server_dir = folder if is_standalone else topology.servers_in
     lines = [
         f"Start:  nats-server -c {server_dir}/nats.conf",
         f"Reload: nats-server --signal reload={server_dir}/nats.pid",
-        f"Copy each folder in {folder}/nodes to its node.",
+        *_format_missing_keys(folder, members),
     ]
     if not is_standalone or topology.leaves:
         lines.append(f"Copy each folder in {folder}/servers to its server, as {topology.servers_in}.")

@@ -316,7 +316,7 @@ async def test_a_safe_is_the_operator_and_joins_once_its_allocation_is_in_effect
         "--safe-dir",
         str(tmp_path / "batches"),
     )
-    with pytest.raises(ConfigError, match="is not a Safe"):
+    with pytest.raises(ConfigError, match=r"is not a Safe.*A rehearsal has no Safe contracts: pass --key"):
         await join(launch, *options, "--safe", OTHER)
     assert not (tmp_path / "operator").exists()
 

@@ -100,6 +100,7 @@ def test_a_command_says_which_keystore_takes_long_and_why(
     open_it(keys[0])
     said = sys.stderr.getvalue()  # type: ignore[attr-defined]
     assert said.startswith(f"Opening '{keys[0]}' takes long: its scrypt or PBKDF2 parameters")
+    assert "A keystore that `hourglass` wrote needs no action" in said
     assert said.count("\n") == 1
 
 

@@ -55,6 +55,26 @@ def test_an_operator_hands_over_the_public_half_and_gets_its_settings(tmp_path: 
     assert {row["change"] for row in answer("init", str(folder), *NAMED)} == {"stays"}
 
 
+def test_init_names_only_the_nodes_that_have_sent_no_key(tmp_path: Path) -> None:
+    folder, aggregator, author = tmp_path / "bus", f"aggregator-{AGGREGATOR[2:]}", f"author-{OPERATOR[2:]}"
+
+    def init(*senders: str) -> str:
+        keys = [
+            f"--public-key={name}={answer('key', str(tmp_path / name))['public key']}" for name in senders
+        ]
+        ran = CliRunner().invoke(app, ["bus", "init", str(folder), *NAMED, "--author", OPERATOR, *keys])
+        assert ran.exit_code == 0, ran.output
+        return ran.stdout.partition("Reload:")[2]
+
+    def named(printed: str) -> list[str]:
+        return re.findall(r"(?m)^  (\S+)$", printed)
+
+    assert named(init(aggregator, aggregator)) == [AGENT, author]
+    assert named(init(AGENT)) == [author]
+    (folder / "nodes" / author / "bus.nk").unlink()
+    assert not re.search("Copy|Send|no key", init())
+
+
 def test_operator_in_two_avss_also_gets_a_user_for_each_avs(tmp_path: Path) -> None:
     avs, other_avs = AVS[2:].lower(), "22" * 20
     answer("init", str(tmp_path), *NAMED)
