@@ -1,13 +1,78 @@
-"""The bus of a new AVS, which is set up before any operator is in a table."""
+"""The bus of a new AVS, which is set up before any operator is in a table, and changed when the tables are old."""
 
+import asyncio
+import json
+import shlex
 from pathlib import Path
 
 import pytest
 import yaml
-from avs_launch import start_launch
+from avs_launch import Launch, join, start_launch
+from commands import until
+from guides import blocks
 
+from hourglass.avs.deployment import MANAGER
+from hourglass.certificate.ecdsa import address_of
+from hourglass.chain.calls import Account
 from hourglass.chain.tables import operator_sets
-from hourglass.workflow.identifiers import Address
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.rehearsal import STRATEGY
+from hourglass.testing.state_history import RECENT_BLOCKS
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+BLOCKS_PER_DAY = 86_400
+"""The empty blocks of a rehearsal with `--block-time 0`."""
+
+
+async def wait_for_state_file(chain: Anvil, number: int) -> Path:
+    """Return the file with a block's state, which anvil writes in the background."""
+    name = (await chain.request("eth_getBlockByNumber", hex(number), False))["hash"] + ".json"
+
+    def is_written() -> bool:
+        return any(file.read_bytes().endswith(b'"}}') for file in chain.state_folder.rglob(name))
+
+    await asyncio.to_thread(until, f"the state of block {number} is on disk", is_written)
+    return next(chain.state_folder.rglob(name))
+
+
+async def assert_late_operator_gets_access_under_old_table(
+    launch: Launch, avs: Address, init: tuple[str, ...]
+) -> None:
+    # Mining past anvil's default limit of 3,600 states would take minutes.
+    arguments = launch.source._process.arguments
+    assert int(arguments[arguments.index("--max-persisted-states") + 1]) > BLOCKS_PER_DAY
+    await join(launch, "operator-1", avs)
+    reference_block = int(await launch.source.request("eth_blockNumber"), 16)
+    await launch.rehearsal.transport_tables()
+    await launch.source.mine(RECENT_BLOCKS + 10)
+    needed, unneeded = [await wait_for_state_file(launch.source, reference_block + n) for n in (0, 1)]
+    await launch.rehearsal.prune_states()
+    assert not unneeded.exists()
+
+    hidden = needed.rename(needed.with_suffix(".hidden"))
+    with pytest.raises(ConfigError) as failed:
+        await launch.command(*init)
+    assert failed.value.reason is Reason.TABLE_UNAVAILABLE
+    assert f"state of block {reference_block}," in failed.value.detail
+    assert "`chain.eigenlayer.rpc_url` to an archive endpoint" in failed.value.advice
+
+    hidden.rename(needed)
+    added = {"node": f"agent-{launch.account('operator-1').address.hex()}", "change": "added"}
+    assert added in await launch.command(*init)
+
+
+async def assert_new_account_gets_ether_and_stake(launch: Launch) -> None:
+    account = Account(address_of(secret := b"\x07" * 32), secret)
+    (request,) = blocks("docs/reference/avs-file.md", "sh", "## Rehearsals")
+    body = json.loads(shlex.split(request.replace("$ACCOUNT", str(account.address)))[-1])
+    await launch.source.request(body["method"], *body["params"])
+    assert int(await launch.source.request("eth_getBalance", str(account.address), "latest"), 16) == 10**20
+    manager = launch.rehearsal.addresses.delegation_manager
+    await launch.send(account, MANAGER, manager, "registerAsOperator", ZERO_ADDRESS, 0, "")
+    shares = await launch.view(MANAGER, manager, "getOperatorShares", account.address, [STRATEGY])
+    assert list(shares) == [10**20]
 
 
 async def test_the_bus_starts_without_operators_and_its_authority_reaches_the_network_file(
@@ -17,7 +82,7 @@ async def test_the_bus_starts_without_operators_and_its_authority_reaches_the_ne
     init = "bus", "init", str(bus), "--operator-set", "1", "--network", str(network)
     async with start_launch(tmp_path) as launch:
         launch.edit(chains=[], fees=None)
-        await launch.apply("owner")
+        avs = Address.parse((await launch.apply("owner"))["avs"])
         await launch.command(*init)
         assert await launch.rehearsal.transport_tables()
         await launch.command(*init)
@@ -34,4 +99,6 @@ async def test_the_bus_starts_without_operators_and_its_authority_reaches_the_ne
         authority = str(bus / "authority.pem")
         launch.edit(bus=launch.settings()["bus"] | {"ca_file": authority})
         await launch.apply()
+        await assert_new_account_gets_ether_and_stake(launch)
+        await assert_late_operator_gets_access_under_old_table(launch, avs, init)
     assert yaml.safe_load(network.read_text())["bus"]["tls"] == {"ca_file": authority}

@@ -92,6 +92,14 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
     assert (answer["grade"], [line[:21] for line in problems(answer)]) == ("B", ["unknown value at risk"])
     assert (await check(launch, "--check-timeout", "0", code=0))["grade"] == "C"
 
+    # A consumer has copies of the two files, but not the key that the AVS file names.
+    (copies := launch.file.parent / "consumer").mkdir()
+    consumer = Launch(launch.rehearsal, copies / "avs.yaml")
+    for name in ("avs.yaml", "avs.lock"):
+        (copies / name).write_bytes(launch.file.with_name(name).read_bytes())
+    consumer.edit(key={"file": str(copies / "missing.key")})
+    assert (await check(consumer, "--value-at-risk", "133 ether", "--strict", code=0))["grade"] == "A"
+
     await first.execute([(addresses["guard"], 0, load_contract("Guard").encode_call("stop"))])
     await launch.source.request("anvil_setBalance", launch.address("aggregator"), "0x0")
     await launch.pass_time(30 * DAY_S)
