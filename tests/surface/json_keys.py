@@ -252,7 +252,7 @@ class _Flow:
             return [method] if (method := _plain_function(getattr(owner, name, None))) else []
         # The product never imports the developer tools, although their methods may have the same names.
         is_tool = self.names["__name__"].startswith(DEVTOOLS)
-        return [
+        methods = [
             method
             for method in _methods().get(name, ())
             if is_tool or not method.__module__.startswith(DEVTOOLS)
@@ -260,6 +260,8 @@ class _Flow:
             or "dict[str, " in str(method.__annotations__.get("return"))
             or is_typeddict(method.__annotations__.get("return"))
         ]
+        # A tool's own method hides the product's methods of the same name.
+        return [method for method in methods if method.__module__.startswith(DEVTOOLS)] or methods
 
     def _enter(self, function: Any, positional: list[Keys], named: dict[str, Keys]) -> Keys:
         if function in _in_progress:
