@@ -68,6 +68,7 @@ async def world(shared_chain: SharedChain) -> AsyncIterator[ChainUnderTest]:
 @pytest.fixture(autouse=True)
 def _logs_as_they_were(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """A command sets up the logs of its process, and caches loggers: those of the tests after it would not be heard."""
+    monkeypatch.setattr("hourglass.common.logger._setup_callbacks", [])
     configure = structlog.configure
     monkeypatch.setattr(
         structlog, "configure", lambda **given: configure(**given | {"cache_logger_on_first_use": False})

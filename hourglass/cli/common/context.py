@@ -6,6 +6,7 @@ A command declares a `Context` as its first parameter. On the command line, this
 
 import asyncio
 import inspect
+import logging
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from functools import cached_property, partial, wraps
@@ -255,9 +256,12 @@ def wrap_command(command: Any) -> Any:
 
     @wraps(command)
     def run(**given: Any) -> Any:
-        from hourglass.cli.common.log_setup import ignore_lost_connections
+        from hourglass.cli.common.log_setup import ignore_lost_connections, set_up_lazy_logs
 
         ignore_lost_connections()
+        if kind is not None and issubclass(kind, SafeContext):
+            # A command may log before it has a payer, and the default logger prints debug lines to stdout.
+            set_up_lazy_logs(logging.ERROR)
         return asyncio.run(work(given))
 
     # --output comes last in every command's help.
