@@ -1,6 +1,6 @@
 """The settings model of the network file, which commands and the client read."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator, model_validator
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 class NetworkConfig(StrictModel):
     """Settings that CLI commands use to connect to a network."""
+
+    no_bus_cause: ClassVar[str] = "The network file has no `bus` setting"
 
     chain: ChainConfig
     key: KeyConfig | None = None

@@ -4,6 +4,7 @@ The node's bus key is left out, because other nodes would take a second connecti
 """
 
 from pathlib import Path
+from typing import ClassVar
 
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
@@ -16,7 +17,16 @@ ACCOUNT_FILE = "account.yaml"
 """The file beside an agent's settings in which `avs join` notes where the operator's key is. No node reads it."""
 
 
-class AgentNetwork(NetworkConfig):
+class NodeNetwork(NetworkConfig):
+    """The network of a node, without the node's bus."""
+
+    no_bus_cause: ClassVar[str] = (
+        "Commands do not use a node's `bus` setting, because a second connection with its key would look like a "
+        "duplicate node. To read the bus, pass a network file with an observer's key"
+    )
+
+
+class AgentNetwork(NodeNetwork):
     """The network of an agent."""
 
     operator: ChecksummedAddress | None = None
@@ -29,7 +39,7 @@ def load_node_network(path: Path, names: set[str]) -> NetworkConfig | None:
         return network_of_agent(load_node_settings(path, AgentConfig), path)
     if "key" in names and names <= AggregatorConfig.model_fields.keys():
         config = load_node_settings(path, AggregatorConfig)
-        return NetworkConfig(chain=config.chain, key=config.key, chains=config.chains, judge=config.judge)
+        return NodeNetwork(chain=config.chain, key=config.key, chains=config.chains, judge=config.judge)
     return None
 
 

@@ -74,7 +74,7 @@ async def open_optional_bus(
     set_up_lazy_logs(logging.ERROR)
     if network.bus is None:
         if consequence:
-            _warn("The network file has no `bus` setting.", consequence)
+            _warn(f"{network.no_bus_cause}.", consequence)
         yield None
         return
     from hourglass.bus.nats import NatsBus

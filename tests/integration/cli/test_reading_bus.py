@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from hourglass.bus.port import StreamReader
+from hourglass.cli.common.node_network import AgentNetwork
 from hourglass.cli.common.open_records import read_from_bus
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.nats_server import NatsServer
@@ -57,3 +58,10 @@ async def test_a_bus_that_fails_midway_costs_the_command_no_more_than_one_that_i
 async def test_a_network_without_a_bus_is_told_so(capsys: pytest.CaptureFixture[str]) -> None:
     assert await read_from_bus(network(None), everything, WITHOUT) is None
     assert "has no `bus` setting" in capsys.readouterr().err
+
+
+async def test_a_nodes_settings_are_not_said_to_lack_a_bus(capsys: pytest.CaptureFixture[str]) -> None:
+    assert await read_from_bus(AgentNetwork.model_validate({"chain": CHAIN}), everything, WITHOUT) is None
+    shown = " ".join(capsys.readouterr().err.split())
+    assert "has no `bus` setting" not in shown
+    assert "observer's key" in shown
