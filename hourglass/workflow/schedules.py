@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from enum import IntEnum
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.definition import MAX_PAYLOAD_BYTES
+from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, WorkflowDefinition
 from hourglass.workflow.phase_arguments import Duration, parse_seconds, require_int
 from hourglass.workflow.schedule_notations import is_cron, normalize_schedule_notation
 
@@ -221,21 +221,33 @@ class RecentSpending:
 
 
 def estimate_depletion_time(
-    balance_wei: int, spent: RecentSpending, limit_wei: int, now: int, expected_wei: float
+    balance_wei: int, spent: RecentSpending, limit_wei: int, now: int, expected_wei: float, stream_s: int = 0
 ) -> int | None:
     """Estimate the Unix time at which the deposit runs out. Return None if it lasts more than ten years.
 
     The estimate uses the recorded daily spending. Until a full day has been recorded, it uses `expected_wei` per day
-    instead. `limit_wei` is the daily spending limit.
+    instead. `limit_wei` is the daily spending limit. `stream_s` is the time for which a start holds off the next.
     """
     if spent.day_before:
         daily_wei = (spent.wei + spent.wei_before) / (now / DAY_S - spent.day_before)
     else:
-        daily_wei = max(expected_wei, spent.wei)
+        daily_wei = max(expected_wei, spent.wei * DAY_S / max(DAY_S, stream_s))
     daily_wei = min(daily_wei, limit_wei)
     if daily_wei <= 0 or balance_wei > daily_wei * MAX_FORECAST_DAYS:
         return None
     return now + int(balance_wei / daily_wei * DAY_S)
+
+
+def longest_stream_s(definition: WorkflowDefinition) -> int:
+    """Return the timeout of a workflow's longest stream, or 0 if it has no stream."""
+    return max((phase.timeout_s for phase in definition.phases if phase.is_stream), default=0)
+
+
+def estimate_starts_per_day(schedule: Schedule, stream_s: int) -> float:
+    """Return the usual number of starts. Unless executions overlap, a stream holds off the next until its timeout."""
+    if schedule.overlap is Overlap.START or not stream_s:
+        return occurrences_per_day(schedule)
+    return min(occurrences_per_day(schedule), DAY_S / stream_s)
 
 
 def occurrences_per_day(schedule: Schedule) -> float:

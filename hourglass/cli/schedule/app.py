@@ -221,7 +221,7 @@ async def list_(
         *await account.schedules.list_event_overviews(),
     )
     shown_schedules = [
-        overview
+        await account.schedules.refine_forecast(overview)
         for overview in overviews
         if all or (overview.owner == account.address and schedule_state(overview) != "ended")
     ]

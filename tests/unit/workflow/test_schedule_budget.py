@@ -44,5 +44,11 @@ def test_a_new_schedule_is_judged_by_its_rhythm() -> None:
     )
 
 
+def test_the_first_start_of_a_long_stream_is_spread_over_its_days() -> None:
+    spent = RecentSpending(20_000, 500)
+    assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0, 5 * DAY_S) == NOON + 10 * DAY_S
+    assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0, 3_600) == NOON + 2 * DAY_S
+
+
 def test_it_spends_no_more_than_a_day_s_limit() -> None:
     assert estimate_depletion_time(1_000, RecentSpending(), 100, NOON, 500) == NOON + 10 * DAY_S

@@ -52,6 +52,7 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -60,7 +61,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     TxHash,
 )
-from hourglass.workflow.schedules import UNLIMITED_RUNS, Overlap, Schedule
+from hourglass.workflow.schedules import UNLIMITED_RUNS, Overlap, Schedule, longest_stream_s
 from hourglass.workflow.starting_event import ResultEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
@@ -112,6 +113,10 @@ class EvmSchedules(LogBasedSchedules):
         default_factory=lambda: BoundedCache(MAX_TRACKED), init=False
     )
     """For each workflow, the event loop time until which its operator tables are assumed to be valid."""
+    _streams_s: BoundedCache[tuple[Address, str], int] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED), init=False
+    )
+    """The longest stream of each workflow that has been read. A poll reads none, because anyone can add schedules."""
 
     def __post_init__(self) -> None:
         self._lists = ContractLists(self.chain, self.address)
@@ -190,10 +195,17 @@ class EvmSchedules(LogBasedSchedules):
         now = asyncio.get_running_loop().time()
         if started is None or now < self._certifiable_until.get(started, now):
             return
-        workflow = await self.chain.latest_workflow(*started)
+        workflow = await self._read_workflow(*started)
         if workflow is not None:
             await require_valid_tables(self.chain, workflow)
         self._certifiable_until[started] = now + TABLE_CHECK_INTERVAL_S
+
+    async def _read_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
+        """Return a workflow's latest version, and record its longest stream for the forecasts of deposits."""
+        workflow = await self.chain.latest_workflow(creator, name)
+        if workflow is not None:
+            self._streams_s[creator, name] = longest_stream_s(workflow.definition)
+        return workflow
 
     async def simulate(
         self, sender: Address, schedule: Address, data: bytes
@@ -309,13 +321,27 @@ class EvmSchedules(LogBasedSchedules):
         (found,) = await self._read_factory(
             "eventOverview" if for_events else "overview", list(map(str, addresses))
         )
-        convert = decode_event_overview if for_events else decode_timed_overview
         try:
-            return tuple(convert(fields, now, gas_price) for fields in found)
+            if for_events:
+                return tuple(decode_event_overview(fields, now, gas_price) for fields in found)
+            return tuple(decode_timed_overview(fields, now, gas_price, self._stream_s) for fields in found)
         except DECODING_ERRORS as error:
             raise ChainError(
                 Reason.CONTRACT_MISSING, f"A schedule's terms cannot be decoded: {error}"
             ) from error
+
+    def _stream_s(self, creator: Address, name: str) -> int:
+        return self._streams_s.get((creator, name), 0)
+
+    async def refine_forecast(self, overview: ScheduleOverview) -> ScheduleOverview:
+        """Correct `lasts_until` for the occurrences that the workflow's streams hold off, which cost nothing."""
+        if overview.is_for_events or overview.lasts_until is None:
+            return overview
+        await self._read_workflow(overview.creator, overview.workflow)
+        if not self._stream_s(overview.creator, overview.workflow):
+            return overview
+        (refined,) = await self._read_overview_page((overview.schedule,), for_events=False)
+        return replace(overview, lasts_until=refined.lasts_until)
 
     async def add_trigger_names(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Add the names of the workflow and phase whose results trigger the schedule."""
@@ -346,7 +372,7 @@ class EvmSchedules(LogBasedSchedules):
                 Reason.ENDPOINT_REFUSED,
                 f"Reading the terms of {address} takes more gas than the endpoint allows.",
             )
-        return await self._with_minimum_value(found[0]) if for_events else found[0]
+        return await (self._with_minimum_value if for_events else self.refine_forecast)(found[0])
 
     async def allows_overlaps(self, schedule: Address) -> bool:
         """Return True if a time-based schedule starts an occurrence even while its last execution is running."""

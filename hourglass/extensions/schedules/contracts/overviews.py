@@ -1,11 +1,18 @@
 """Converts the results of the `Schedules` contract's overview functions to `ScheduleOverview` objects."""
 
+from collections.abc import Callable
 from typing import Any
 
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
-from hourglass.workflow.schedules import RecentSpending, estimate_depletion_time, occurrences_per_day
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import (
+    Overlap,
+    RecentSpending,
+    estimate_depletion_time,
+    estimate_starts_per_day,
+)
 
 NEVER = 2**40 - 1
 START_GAS = 400_000
@@ -14,15 +21,20 @@ MIN_START_GAS = 100_000
 """The minimum gas that a schedule needs to start an execution."""
 
 
-def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:
+def decode_timed_overview(
+    fields: tuple[Any, ...], now: int, gas_price_wei: int, stream_s_of: Callable[[Address, str], int]
+) -> ScheduleOverview:
     """Decode the state of a time-based schedule.
 
-    The field `due_at` is left unset, and needs a separate contract call.
+    The field `due_at` is left unset, and needs a separate contract call. `stream_s_of` returns the timeout of the
+    longest stream in a creator's workflow, or 0 if it is unknown.
     """
     schedule, owner, terms, limits, spending, next_at, balance = fields
     (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
     creator, workflow, found = decode_terms(terms, runs)
     price = min(gas_price_wei, max_gas_price)
+    stream_s = 0 if found.overlap is Overlap.START else stream_s_of(creator, workflow)
+    expected_wei = estimate_starts_per_day(found, stream_s) * START_GAS * price
     return ScheduleOverview(
         schedule=schedule,
         owner=owner,
@@ -34,9 +46,7 @@ def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int)
         starts=found.when,
         limits=SpendingLimits(*limits),
         spent_today_wei=spent.spent_on_day(now),
-        lasts_until=estimate_depletion_time(
-            balance, spent, per_day, now, occurrences_per_day(found) * START_GAS * price
-        ),
+        lasts_until=estimate_depletion_time(balance, spent, per_day, now, expected_wei, stream_s),
         can_pay=balance >= MIN_START_GAS * price,
     )
 

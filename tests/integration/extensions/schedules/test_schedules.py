@@ -21,6 +21,7 @@ from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts import client
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
+from hourglass.extensions.schedules.contracts.overviews import START_GAS
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.reasons import Reason
@@ -28,7 +29,7 @@ from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address, BlockNumber
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules import DAY_S, build_schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
@@ -104,6 +105,33 @@ async def test_the_contract_reads_cron_expressions_as_cron_does(shared_chain: Sh
                 assert build_schedule(view.schedule.when).cron == view.schedule.cron, (
                     "what is shown means the same"
                 )
+
+
+async def test_occurrences_that_a_stream_holds_off_do_not_shorten_the_forecast(
+    shared_chain: SharedChain,
+) -> None:
+    async with schedules_on(shared_chain) as (_, deployed, schedules, sender):
+        workflow, me = Workflow("keeper"), deployed.admin.address
+
+        @workflow.continuous(operator_set=1, threshold="66.67%", interval="1m", timeout="2d", keep="latest")
+        async def price(ctx: Context) -> int:
+            return 7
+
+        await register(sender, workflow.compile())
+        # Gas costs more than this limit of 1 wei, so the forecast does not depend on the base fee.
+        limits, now = SpendingLimits(ETHER, 1), (await schedules.chain.head()).timestamp
+        for overlap in ("skip", "start"):
+            terms = build_schedule("1m", overlap=overlap)
+            await sender.send(
+                schedules.build_create_timed_schedule_call(
+                    me, "keeper", terms, limits, now, 1_440 * START_GAS
+                )
+            )
+        now = (await schedules.chain.head()).timestamp
+        listed = [await schedules.refine_forecast(each) for each in await schedules.list_timed_overviews()]
+        shown = [await schedules.get_overview(each.schedule) for each in listed]
+        for overviews in (listed, shown):
+            assert [round(((each.lasts_until or 0) - now) / DAY_S) for each in overviews] == [2_880, 1]
 
 
 async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: SharedChain) -> None:
