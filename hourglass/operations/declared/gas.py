@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from hourglass.chain.fees.gas_deposits import GasDeposits, GasTarget
+from hourglass.chain.fees.gas_deposits import MAX_RELAYERS, GasAccount, GasDeposits, GasTarget
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import WEI_PER_GWEI
 from hourglass.operations.consumer_lookup import (
@@ -34,6 +34,8 @@ class Covered:
     address: Callable[[], Address | None]
     """Returns None until an earlier step has deployed the contract."""
     is_feed: bool = True
+    replaces: tuple[Address, ...] = ()
+    """The feed's predecessors, on any chain."""
 
 
 def find_covered(
@@ -46,7 +48,10 @@ def find_covered(
         if feed.chain_id != chain.chain_id:
             continue
         if by_name[feed.workflow].phases[feed.phase].is_stream:
-            covered.append(Covered(f"the updates of the feed {feed.name}", _address_of(feed)))
+            replaces = tuple(map(Address.parse, feed.config.replaces))
+            covered.append(
+                Covered(f"the updates of the feed {feed.name}", _address_of(feed), replaces=replaces)
+            )
         else:
             has_results = True
     for definition in definitions:
@@ -70,46 +75,119 @@ def _constant(address: Address) -> Callable[[], Address]:
 
 async def plan_gas(plan: Plan, site: Site, budget: GasBudget, covered: Sequence[Covered]) -> None:
     """Add the steps that a chain's deposit lacks. Raises ConfigError or ChainError."""
-    payer, chain_id = site.target, site.target.chain.chain_id
+    payer = site.target
     deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    account = await deposits.account(payer.address)
+    planner = _GasPlanner(plan, site, budget, deposits, await deposits.account(payer.address))
+    planner.plan_payment()
+    await planner.plan_terms()
+    for contract in covered:
+        await planner.plan_cover(contract)
+        await planner.note_replaced(contract)
 
-    async def send(function: str, *arguments: object, value_wei: int = 0) -> None:
-        await send_to_deposits(payer, deposits.address, function, *arguments, value_wei=value_wei)
 
-    # The terms record that the deposit was paid. Only the creator can set them, and nothing is spent without them, so
-    # until then the balance shows what an interrupted run has paid.
-    if account.has_terms:
-        command = f"hourglass gas deposit ETHER --chain {chain_id}"
-        plan.note_shortfall(f"The gas deposit on chain {chain_id}", account.balance, budget.deposit, command)
-    elif (wei := budget.deposit - account.balance) > 0:
-        text = f"Pay {ETHER.format_amount(wei)} into the gas deposit, once."
-        plan.steps.append(Step(chain_id, text, lambda: send("deposit", payer.address, value_wei=wei), wei))
+def _unpaid_wei(account: GasAccount, budget: GasBudget) -> int:
+    """Return the part of the declared deposit that has never been paid.
 
-    per_day = account.per_day if account.has_terms else budget.deposit // DEFAULT_DEPOSIT_DAYS
-    limits = (
-        per_day if budget.per_day is None else budget.per_day,
-        budget.max_gas_price or account.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI,
-    )
-    if limits != (account.per_day, account.max_gas_price):
-        relayers, before = account.relayers, ""
-        if account.has_terms:
-            before = f", instead of {describe_limits(account.per_day, account.max_gas_price)}"
-        else:
-            relayers = check_relayers(await site.source.chain.aggregators())
+    The terms record that the deposit was paid. Only the creator can set them, and nothing is spent without them, so
+    until then the balance shows what an interrupted run has paid.
+    """
+    return 0 if account.has_terms else max(0, budget.deposit - account.balance)
+
+
+def _list(accounts: Sequence[Address]) -> str:
+    return ", ".join(map(str, accounts))
+
+
+@dataclass(frozen=True, slots=True)
+class _GasPlanner:
+    plan: Plan
+    site: Site
+    budget: GasBudget
+    deposits: GasDeposits
+    account: GasAccount
+
+    @property
+    def _chain_id(self) -> int:
+        return self.site.target.chain.chain_id
+
+    async def _send(self, function: str, *arguments: object, value_wei: int = 0) -> None:
+        await send_to_deposits(
+            self.site.target, self.deposits.address, function, *arguments, value_wei=value_wei
+        )
+
+    def plan_payment(self) -> None:
+        payer, chain_id, budget = self.site.target, self._chain_id, self.budget
+        wei = _unpaid_wei(self.account, budget)
+
+        async def pay() -> None:
+            # The plan did not see a payment that an interrupted run left pending.
+            await payer.sender.finish_previous_run()
+            deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+            if unpaid_wei := min(wei, _unpaid_wei(await deposits.account(payer.address), budget)):
+                await self._send("deposit", payer.address, value_wei=unpaid_wei)
+
+        if self.account.has_terms:
+            command = f"hourglass gas deposit ETHER --chain {chain_id}"
+            label = f"The gas deposit on chain {chain_id}"
+            self.plan.note_shortfall(label, self.account.balance, budget.deposit, command)
+        elif wei:
+            text = f"Pay {ETHER.format_amount(wei)} into the gas deposit, once."
+            self.plan.steps.append(Step(chain_id, text, pay, wei))
+
+    async def plan_terms(self) -> None:
+        account, budget = self.account, self.budget
+        per_day = account.per_day if account.has_terms else budget.deposit // DEFAULT_DEPOSIT_DAYS
+        limits = (
+            per_day if budget.per_day is None else budget.per_day,
+            budget.max_gas_price or account.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI,
+        )
+        current, relayers = (account.per_day, account.max_gas_price), await self._choose_relayers()
+        if (limits, relayers) == (current, account.relayers):
+            return
 
         async def set_terms() -> None:
-            await send("setTerms", *limits, relayers)
-            if site.destination_id is not None:
-                await warn_about_unfunded_relayers(payer, relayers)
+            await self._send("setTerms", *limits, relayers)
+            if self.site.destination_id is not None:
+                await warn_about_unfunded_relayers(self.site.target, relayers)
 
-        paid = ", ".join(map(str, relayers)) or "any account"
-        text = f"Let the gas deposit pay {describe_limits(*limits)}{before}, to {paid}."
-        plan.steps.append(Step(chain_id, text, set_terms))
+        before = (
+            f", instead of {describe_limits(*current)}" if account.has_terms and limits != current else ""
+        )
+        text = f"Let the gas deposit pay {describe_limits(*limits)}{before}, to {_list(relayers) or 'any account'}."
+        if account.has_terms and (added := relayers[len(account.relayers) :]):
+            text += f" New aggregators: {_list(added)}."
+        self.plan.steps.append(Step(self._chain_id, text, set_terms))
 
-    async def plan_cover(contract: Covered) -> None:
-        address = contract.address()
-        target = GasTarget() if address is None else await deposits.target(payer.address, address)
+    async def _choose_relayers(self) -> tuple[Address, ...]:
+        """Return the listed relayers, followed by the aggregators that the deposit does not pay yet.
+
+        No relayer is removed, because a former aggregator looks the same as a keeper of the creator's own.
+        """
+        listed, aggregators = self.account.relayers, await self.site.source.chain.aggregators()
+        if not self.account.has_terms:
+            return check_relayers(aggregators)
+        if not listed:  # The deposit pays any account.
+            return listed
+        label = f"The gas deposit on chain {self._chain_id}"
+        remedy = f"To change its relayers, use `hourglass gas limit --chain {self._chain_id} --relayer`."
+        if others := [each for each in listed if each not in aggregators]:
+            self.plan.notes.append(
+                f"{label} also pays accounts that are not aggregators: {_list(others)}. {remedy}"
+            )
+        unpaid = [each for each in aggregators if each not in listed]
+        if len(listed) + len(unpaid) > MAX_RELAYERS:
+            self.plan.notes.append(
+                f"! {label} can list only {MAX_RELAYERS} relayers, so it does not pay the aggregators "
+                f"{_list(unpaid)}. {remedy}"
+            )
+            return listed
+        return *listed, *unpaid
+
+    async def plan_cover(self, contract: Covered) -> None:
+        address, budget = contract.address(), self.budget
+        target = (
+            GasTarget() if address is None else await self.deposits.target(self.site.target.address, address)
+        )
         max_gas, interval_s = budget.max_gas or target.max_gas or DEFAULT_MAX_GAS, target.interval_s
         if contract.is_feed and budget.interval_s is not None:
             interval_s = budget.interval_s
@@ -117,9 +195,19 @@ async def plan_gas(plan: Plan, site: Site, budget: GasBudget, covered: Sequence[
             interval_s = DEFAULT_FEED_INTERVAL_S
         if (max_gas, interval_s) != (target.max_gas, target.interval_s):
             text = f"Cover {contract.label}: up to {max_gas:,} gas each, at least {interval_s} s apart."
-            plan.steps.append(
-                Step(chain_id, text, lambda: send("setTarget", contract.address(), max_gas, interval_s))
+            self.plan.steps.append(
+                Step(
+                    self._chain_id,
+                    text,
+                    lambda: self._send("setTarget", contract.address(), max_gas, interval_s),
+                )
             )
 
-    for contract in covered:
-        await plan_cover(contract)
+    async def note_replaced(self, contract: Covered) -> None:
+        """Name the replaced feeds that are still covered. They stay so, because a rollback may reconnect them."""
+        for address in contract.replaces:
+            if (await self.deposits.target(self.site.target.address, address)).max_gas:
+                self.plan.notes.append(
+                    f"! The gas deposit on chain {self._chain_id} still covers the replaced feed {address}. Once no "
+                    f"rollback will need it, run `hourglass gas cover {address} --max-gas 0 --chain {self._chain_id}`."
+                )

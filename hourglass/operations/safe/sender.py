@@ -44,6 +44,9 @@ class SafeAccount:
 class SafeSender(ReportingSender):
     """A transaction sender that simulates each call and adds it to the Safe's batch."""
 
+    async def finish_previous_run(self) -> None:
+        """Return at once, because a Safe has no transactions of its own in the mempool."""
+
     async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
         """Return the call's simulated receipt. Raises RevertedError, ChainError or ConfigError."""
         chain, safe = self.chain, self.account.address
