@@ -129,7 +129,8 @@ async def publish(
     deposit: Annotated[
         str | None,
         typer.Option(
-            help="Also create the declared schedules that do not exist yet, each with this much ether."
+            help="Also create the declared schedules that do not exist yet, each with this much ether. Each "
+            "gets a daily limit, which `hourglass schedule limit` changes."
         ),
     ] = None,
     renewal_deposit: Annotated[

@@ -23,6 +23,7 @@ from hourglass.operations.schedules.creating import (
     ScheduleCreator,
     WorkflowStartRules,
 )
+from hourglass.operations.schedules.funding import find_fee_token, find_token_shortfall
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -68,7 +69,8 @@ async def plan_renewals(
     if not streams:
         plan.notes.append("! `funding.renewals` is not applied, because no workflow has only streams.")
         return
-    if account := await require_renewals(payer.chain, payer.network).account_of(payer.address):
+    renewals = require_renewals(payer.chain, payer.network)
+    if account := await renewals.account_of(payer.address):
         command = "hourglass schedule renewals --deposit ETHER"
         plan.note_shortfall("The renewal account", account.balance_wei, budget.deposit, command)
         if account.obstacle:
@@ -79,7 +81,9 @@ async def plan_renewals(
     limits = _initial_limits(payer, budget, budget.deposit)
 
     async def create() -> None:
-        created = await fund_renewals(
+        # The plan did not see a creation that an interrupted run left pending.
+        await payer.sender.finish_previous_run()
+        created = await renewals.account_of(payer.address) or await fund_renewals(
             payer, budget.deposit, per_day_wei=limits.per_day_wei, max_gas_price_wei=limits.max_gas_price_wei
         )
         for version in streams:
@@ -88,6 +92,10 @@ async def plan_renewals(
     deposit = ETHER.format_amount(budget.deposit)
     text = f"Create the renewal account with {deposit}, once. It may pay {_describe(limits)}."
     plan.steps.append(Step(payer.chain.chain_id, text, create, budget.deposit))
+    if token := await find_fee_token(payer.chain):
+        plan.notes.append(
+            f"! Fees are paid in the token {token}. Transfer some to the renewal account once it exists."
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +118,7 @@ class SchedulePlanner:
             _initial_limits(account, budget, budget.deposit // DEFAULT_DEPOSIT_DAYS),
             budget.deposit,
             has_default_limit=budget.per_day is None,
-            reuses_idle=True,
+            is_declared=True,
         )
         owned, payloads = await creator.reusable_schedules(), set[bytes]()
         for label, rule in _single_rules(starts):
@@ -140,7 +148,13 @@ class SchedulePlanner:
 
         async def start() -> None:
             assert address is not None
-            await self._start(address, timed.payload if timed else b"")
+            assert timed is not None
+            if existing is not None:
+                # The plan did not see a start that an interrupted run left pending.
+                await self.account.sender.finish_previous_run()
+                if await self.account.schedules.latest_runs(address, 1):
+                    return
+            await self._start(address, timed.payload)
 
         if existing is None:
             more = ""
@@ -155,15 +169,36 @@ class SchedulePlanner:
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei))
         elif await self._review(existing):
             plan.steps.append(Step(chain_id, f"Trust the schedule {address} to start {name}.", create))
-        if timed is not None and await self._needs_first_start(timed, existing):
+        lacks_tokens = await self._note_missing_tokens(existing)
+        if timed is None or not await self._needs_first_start(timed, existing):
+            return
+        # A start that reverts would fail the command, and with it a Safe's whole batch.
+        if lacks_tokens:
+            plan.notes.append(
+                f"! The stream of {name} is not started. Run this command again once its schedule has the tokens."
+            )
+        else:
             payload = _describe_payload(timed.payload)
             text = f"Start the stream of {name} with {payload}, once. Its schedule pays the fee."
             plan.steps.append(Step(chain_id, text, start))
 
+    async def _note_missing_tokens(self, existing: ScheduleOverview | None) -> bool:
+        """Add a note and return True if a schedule lacks the fee's tokens. A declared deposit is only ether."""
+        note = ""
+        if existing is None and (token := await find_fee_token(self.account.chain)):
+            note = f"! Fees are paid in the token {token}. Transfer some to each new schedule once it exists."
+        elif existing is not None and is_active(existing):
+            note = await find_token_shortfall(self.account, existing)
+        if note:
+            self.plan.notes.append(note)
+        return bool(note)
+
     async def _review(self, overview: ScheduleOverview) -> bool:
         """Plan an existing schedule's limits. Return True if it runs, but the creator does not trust it yet."""
         plan, account, address = self.plan, self.account, overview.schedule
-        plan.schedules.append(CreatedSchedule(overview, is_new=False))
+        plan.schedules.append(
+            CreatedSchedule(await account.schedules.refine_forecast(overview), is_new=False)
+        )
         if not is_active(overview):
             state, command = "has ended", "hourglass schedule create"
             if overview.is_paused:

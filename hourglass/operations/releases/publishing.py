@@ -38,7 +38,12 @@ from hourglass.operations.releases.waiting import announce_restarts
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.account import open_schedule_account
-from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.operations.schedules.creating import (
+    ScheduleCreator,
+    WorkflowStartRules,
+    note_daily_limits,
+    parse_limits,
+)
 from hourglass.operations.schedules.renewals import require_renewals
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
@@ -138,6 +143,7 @@ async def publish_project(
             definition,
             declared,
             creates_declared=limits is not None or declares_schedules,
+            reuses_idle=declares_schedules,
             force=options.force,
         )
         await announce_restarts(payer, definition)
@@ -161,6 +167,7 @@ async def publish_project(
             requested_wei = renewal_wei if workflow.name in streams else 0
             created = await creator.create(starts, renewal_deposit_wei=requested_wei)
             switch.schedules += created.schedules
+            note_daily_limits(payer, created.schedules)
             renewal_wei -= created.renewal_deposit_wei
     await batch_cancellations(payer, switch.handovers)
     return switch

@@ -5,6 +5,7 @@ when the schedule starts it.
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import pairwise
 
 from hourglass.extensions.schedules.contracts.client import ScheduleView
@@ -26,6 +27,7 @@ async def check_schedules(
     declared: WorkflowStartRules | None,
     *,
     creates_declared: bool = False,
+    reuses_idle: bool = False,
     force: bool = False,
 ) -> None:
     """Name the schedules that may not match a release's workflow, and check that its running streams stay covered.
@@ -35,12 +37,14 @@ async def check_schedules(
         definition: The workflow in the release.
         declared: The schedules in the release's code, or None if the code is not available.
         creates_declared: Whether the command will create the declared schedules.
+        reuses_idle: Whether it will leave out those that exist, but are paused, have ended or have run out of funds.
         force: Whether to warn about a new gap instead of refusing.
 
     Raises:
         ConfigError: The switch would open a gap in a scheduled stream.
     """
     name, views = definition.name, []
+    planned = list(declared.times if declared and creates_declared else ())
     if payer.network.chain.schedules is not None:
         account = await open_schedule_account(payer)
         # The amounts are not part of the comparison.
@@ -68,7 +72,11 @@ async def check_schedules(
             for overview in active
             if not overview.is_for_events
         ]
-    planned = declared.times if declared and creates_declared else ()
+        if planned and reuses_idle:
+            owned = await replace(creator, is_declared=True).reusable_schedules()
+            planned = [
+                each for each in planned if await creator.count_missing(WorkflowStartRules((each,)), owned)
+            ]
     await _check_streams(payer, definition, views, planned, force)
 
 

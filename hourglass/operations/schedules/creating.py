@@ -20,10 +20,11 @@ from hourglass.extensions.schedules.contracts.event_names import describe_trigge
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import AFTER_ADVICE
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.schedules.account import ScheduleAccount
-from hourglass.operations.schedules.funding import estimate_start, warn_about_funding
+from hourglass.operations.schedules.funding import estimate_start, find_token_shortfall, warn_about_funding
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.operations.schedules.upstream import choose_upstream_trust, find_overlapping_schedules
 from hourglass.project.contract_addresses import check_addresses_match_chain
@@ -45,7 +46,7 @@ POLL_S = 0.5
 DEFAULT_DEPOSIT_DAYS = 10
 """The default daily spending limit is the deposit divided by this number."""
 DEFAULT_PAID_STARTS_PER_DAY = 2
-"""The starts that the default daily limit admits at least on a network with fees: a daily one, and `run-now`."""
+"""The starts that the default daily limit admits at least on a network with fees: a daily one, and a late one."""
 DEFAULT_ALARMS_PER_DAY = 8
 """The starts that the default daily limit admits at least, for a workflow with a stream that ends at an alarm.
 
@@ -122,8 +123,8 @@ class ScheduleCreator:
     """The deposit of each schedule."""
     has_default_limit: bool = False
     """True if the user chose no daily limit, so that it may be fitted to the workflow."""
-    reuses_idle: bool = False
-    """True if a schedule that is paused, has ended or has run out of funds is not created again."""
+    is_declared: bool = False
+    """True for `funding.schedules`, which pays once: a paused, ended or empty schedule is not created again."""
 
     async def _latest_workflow(self) -> RegisteredWorkflow:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
@@ -147,6 +148,7 @@ class ScheduleCreator:
             fitted = replace(self, limits=await self._fit_limits(workflow, starts), has_default_limit=False)
             return await fitted.create(starts, again=again, renewal_deposit_wei=renewal_deposit_wei)
         await self._require_minimum_value_support(starts.events)
+        await self.account.sender.finish_previous_run()
         planned = await self._plan_schedules(starts, () if again else await self.reusable_schedules())
         new = [plan for plan in planned if plan.existing is None]
         for plan in new:
@@ -274,11 +276,14 @@ class ScheduleCreator:
             )
         else:
             self.account.progress.note(
-                f"{address} has the same terms, so no new schedule was created. Use --again to create another."
+                f"{address} has the same terms, so no new schedule was created. To create another, use "
+                "`hourglass schedule create --again`."
             )
         await self._authorize_starter(address)
         await allow_in_policies(self.account, await self._latest_workflow(), address)
         overview = await schedules.get_overview(address)
+        if shortfall := await find_token_shortfall(self.account, overview):
+            self.account.progress.note(shortfall)
         return CreatedSchedule(
             replace(overview, starts=planned.name or overview.starts), planned.existing is None
         )
@@ -302,7 +307,13 @@ class ScheduleCreator:
             raise ConfigError(Reason.INSUFFICIENT_FUNDS, detail)
         for plan in new:
             await warn_about_funding(
-                self.account, workflow, payer, plan.schedule, self.limits, self.deposit_wei
+                self.account,
+                workflow,
+                payer,
+                plan.schedule,
+                self.limits,
+                self.deposit_wei,
+                is_declared=self.is_declared,
             )
 
     async def _authorize_starter(self, schedule: Address) -> None:
@@ -343,7 +354,7 @@ class ScheduleCreator:
     # ── Finding existing schedules ────────────────────────────────────────────────────────────────────
 
     async def reusable_schedules(self) -> tuple[ScheduleOverview, ...]:
-        """Return the account's active, funded schedules for this workflow. With `reuses_idle`, the others follow."""
+        """Return the account's active, funded schedules for this workflow. With `is_declared`, the others follow."""
         chain, address = self.account.chain, self.account.address
         with suppress(TimeoutError):
             # Wait for pending transactions: an interrupted command may have left one in the mempool.
@@ -355,7 +366,7 @@ class ScheduleCreator:
         identity = address, self.creator, self.workflow
         owned = [each for each in known if (each.owner, each.creator, each.workflow) == identity]
         active = [overview for overview in owned if is_active(overview) and overview.can_pay]
-        idle = [overview for overview in reversed(owned) if self.reuses_idle and overview not in active]
+        idle = [overview for overview in reversed(owned) if self.is_declared and overview not in active]
         return *active, *idle
 
     async def _find_identical_schedule(
@@ -388,6 +399,16 @@ class ScheduleCreator:
             if (await self.account.schedules.minimum_event_value(overview.schedule) or 0) == at_least:
                 return overview.schedule
         return None
+
+
+def note_daily_limits(payer: Payer, schedules: Sequence[CreatedSchedule]) -> None:
+    """Report the daily limit of each new schedule, for a command that has no option to choose the limit."""
+    for each in schedules:
+        if each.is_new and (limits := each.overview.limits) is not None:
+            payer.progress.note(
+                f"Schedule {each.address} may spend {format_ether(limits.per_day_wei)} a day. To change that, run "
+                f"`hourglass schedule limit {each.address} --per-day ETHER`."
+            )
 
 
 def parse_limits(

@@ -4,17 +4,19 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.fees.tokens import balance_of, read_currency
+from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.overviews import START_GAS
-from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.project.contract_addresses import PROJECT
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
+from hourglass.workflow.schedules import Schedule, estimate_starts_per_day, longest_stream_s
 
 
 async def warn_about_funding(
@@ -24,22 +26,21 @@ async def warn_about_funding(
     schedule: Schedule | None,
     limits: SpendingLimits,
     deposit_wei: int,
+    *,
+    is_declared: bool = False,
 ) -> None:
     """Report a warning for each limit or deposit that is too low. `schedule` is None for an event-driven schedule."""
     start_wei, gas_price_wei = await estimate_start(payer.chain, workflow, initiator, schedule, limits)
     starts_per_day = expected_starts_per_day(workflow.definition, schedule)
-    for warning in funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei):
+    for warning in funding_warnings(
+        starts_per_day, start_wei, gas_price_wei, limits, deposit_wei, is_declared
+    ):
         payer.progress.note(f"! {warning}")
 
 
 def expected_starts_per_day(definition: WorkflowDefinition, schedule: Schedule | None) -> float:
-    """Return the usual number of starts. Unless executions overlap, a stream holds off the next until its timeout."""
-    if schedule is None:
-        return 1.0
-    busy_s = max((phase.timeout_s for phase in definition.phases if phase.is_stream), default=0)
-    if schedule.overlap is Overlap.START or not busy_s:
-        return occurrences_per_day(schedule)
-    return min(occurrences_per_day(schedule), DAY_S / busy_s)
+    """Return the usual number of starts, or 1 for an event-driven schedule."""
+    return 1.0 if schedule is None else estimate_starts_per_day(schedule, longest_stream_s(definition))
 
 
 async def estimate_start(
@@ -62,6 +63,39 @@ async def estimate_start(
     return START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei, gas_price_wei
 
 
+async def find_fee_token(chain: EvmChain) -> Address | None:
+    """Return the token in which new executions pay, or None if they pay in ether or are free."""
+    vault = await FeeVault.find(chain)
+    return None if vault is None else (await vault.fee_schedule()).token
+
+
+async def explain_missing_tokens(vault: FeeVault, account: Address, fee: Price) -> str:
+    """Return why a schedule or a renewal account cannot pay a fee in a token, or "". Its refunds count too."""
+    chain, token = vault.chain, fee.token
+    if token is None:
+        return ""
+    if await balance_of(chain, token, account) + await vault.credit(token, account) >= fee.amount:
+        return ""
+    amount = (await read_currency(chain, token)).format_amount(fee.amount)
+    return f"cannot pay the fee of {amount}. Transfer the tokens to it"
+
+
+async def find_token_shortfall(account: ScheduleAccount, overview: ScheduleOverview) -> str:
+    """Return a warning if a schedule lacks the tokens for its workflow's fee, or ""."""
+    chain, address = account.chain, overview.schedule
+    if (vault := await FeeVault.find(chain)) is None:
+        return ""
+    if (workflow := await chain.latest_workflow(overview.creator, overview.workflow)) is None:
+        return ""
+    payload = b"" if overview.is_for_events else (await account.schedules.view(address)).schedule.payload
+    try:
+        fee = await vault.quote(workflow.workflow_id, address, payload, len(workflow.definition.phases))
+    except RevertedError:
+        return ""  # More tokens would not help, and the start reports the pricer's error.
+    shortfall = await explain_missing_tokens(vault, address, fee)
+    return shortfall and f"! Schedule {address} of {overview.workflow} {shortfall}."
+
+
 async def warn_about_new_limits(
     account: ScheduleAccount, schedule_address: Address, limits: SpendingLimits
 ) -> None:
@@ -74,25 +108,40 @@ async def warn_about_new_limits(
 
 
 def funding_warnings(
-    starts_per_day: float, start_wei: int, gas_price_wei: int, limits: SpendingLimits, deposit_wei: int
+    starts_per_day: float,
+    start_wei: int,
+    gas_price_wei: int,
+    limits: SpendingLimits,
+    deposit_wei: int,
+    is_declared: bool = False,
 ) -> Iterator[str]:
-    """Yield a warning for each limit or deposit that is too low for the expected starts. Does no I/O."""
+    """Yield a warning for each limit or deposit that is too low for the expected starts. Does no I/O.
+
+    `is_declared` is True if the limits come from the project file, which would override `hourglass schedule limit`.
+    """
+
+    def remedy(setting: str) -> str:
+        if is_declared:
+            return f"To raise the limit, set `funding.schedules.{setting}` in {PROJECT}."
+        return f"To raise the limit, use `hourglass schedule limit --{setting.replace('_', '-')}`."
+
     per_day_wei, start_cost = limits.per_day_wei, format_ether(start_wei)
     if gas_price_wei > limits.max_gas_price_wei:
         current, limit = format_gwei(gas_price_wei, 3), format_gwei(limits.max_gas_price_wei)
         yield (
-            f"The schedule starts nothing while gas costs {current}: it pays at most {limit} "
-            "(--max-gas-price)."
+            f"The schedule starts nothing while gas costs {current}: it pays at most {limit}. "
+            f"{remedy('max_gas_price')}"
         )
     if deposit_wei < start_wei:
         yield f"The deposit of {format_ether(deposit_wei)} may not pay for a start, which costs about {start_cost}."
     if per_day_wei < start_wei:
         yield (
-            f"The schedule may spend {format_ether(per_day_wei)} a day (--per-day), but a start costs "
-            f"about {start_cost}."
+            f"The schedule may spend {format_ether(per_day_wei)} a day, but a start costs about {start_cost}. "
+            f"{remedy('per_day')}"
         )
     elif per_day_wei < starts_per_day * start_wei:
         yield (
-            f"The schedule may spend {format_ether(per_day_wei)} a day (--per-day), which pays for about "
-            f"{per_day_wei // start_wei:,} of {starts_per_day:,.0f} starts. The others wait for the next day (UTC)."
+            f"The schedule may spend {format_ether(per_day_wei)} a day, which pays for about "
+            f"{per_day_wei // start_wei:,} of {starts_per_day:,.0f} starts. The others wait for the next day (UTC). "
+            f"{remedy('per_day')}"
         )

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.errors import ConfigError, RevertedError
@@ -21,6 +20,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies, explain_unlisted_starter
 from hourglass.operations.progress import Progress
+from hourglass.operations.schedules.funding import explain_missing_tokens
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
@@ -159,9 +159,8 @@ async def _explain_shortfall(
             return f"gets no price from the fee vault: {error.detail.removesuffix('.')}"
         if fee.token is None:
             cost_wei += fee.amount
-        elif await balance_of(chain, fee.token, account.address) < fee.amount:
-            amount = (await read_currency(chain, fee.token)).format_amount(fee.amount)
-            return f"cannot pay the fee of {amount}. Transfer the tokens to it"
+        elif shortfall := await explain_missing_tokens(vault, account.address, fee):
+            return shortfall
     if (available_wei := min(account.balance_wei, limits.per_day_wei)) < cost_wei:
         costs = f"{format_ether(available_wei)} a day, and a start costs about {format_ether(cost_wei)}"
         return f"may spend {costs}. Raise its deposit or --per-day with `hourglass schedule renewals`"

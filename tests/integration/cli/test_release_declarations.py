@@ -1,22 +1,28 @@
 """`release publish` applies the `feeds` and `funding` of hourglass.yaml, on two chains without nodes."""
 
+import asyncio
+import json
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from importlib.resources import files
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
 import yaml
+from fee_vaults import PRICES, create, open_vault
 from real_safe import RealSafe
 from safe_commands import SafeUser, functions
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import Account, Call, CallContract, Receipt
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
+from hourglass.chain.transactions.receipt_polling import TransactionMonitor
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
@@ -29,6 +35,7 @@ from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.rollback import roll_back
 from hourglass.operations.releases.switching import SwitchOptions
+from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
@@ -68,6 +75,7 @@ funding:
   schedules: {deposit: 2 ether}
 """)
 CHAINS = (31_337, 31_338)
+COIN = "templates/contracts/services/local/Coin.json"
 EARLIER_PHASE = (
     "@ticker.immediate(**TERMS, timeout=60)\nasync def first(ctx: Context) -> str:\n    return ''\n\n"
 )
@@ -237,6 +245,69 @@ async def test_an_interrupted_run_resumes_and_pays_nothing_twice(author: Author)
     assert author.sent.count("registerWorkflow") == 1
 
 
+async def test_a_deposit_that_is_still_pending_on_a_destination_is_not_paid_again(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    del author.project["funding"]
+    await author.publish()
+    await author.user.ask("gas", "deposit", "0.1", "--chain", "31338")
+    chain, creator = author.safes[31_338].chain, author.account.address
+    await chain.set_automine(False)
+    data = build_call(GAS_DEPOSITS, "deposit", creator).data
+    pending = {
+        "from": str(creator),
+        "to": str(GAS_DEPOSITS),
+        "data": f"0x{data.hex()}",
+        "value": hex(4 * 10**17),
+    }
+    await chain.request("anvil_impersonateAccount", str(creator))
+    await chain.request("eth_sendTransaction", pending)
+    wait, loop = TransactionMonitor.wait_for_previous_run_transactions, asyncio.get_running_loop()
+
+    async def mine() -> None:
+        await chain.mine()
+        await chain.set_automine(True)
+
+    async def mine_and_wait(monitor: TransactionMonitor) -> None:
+        # The command has its own thread and event loop.
+        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(mine(), loop))
+        await wait(monitor)
+
+    monkeypatch.setattr(TransactionMonitor, "wait_for_previous_run_transactions", mine_and_wait)
+    author.project["funding"] = {"gas_by_chain": {31_338: PROJECT["funding"]["gas"]}}
+    await author.publish()
+    assert (await author.gas(creator, 31_338))[:2] == ("0.5 ETH", "0.1 ETH")
+    assert author.sent == ["setTerms", "setTarget"]
+
+
+async def test_with_fees_in_a_token_a_safe_gets_its_batch_and_the_first_start_waits_for_the_tokens(
+    author: Author,
+) -> None:
+    user, safe = author.user, author.user.safe
+    artifact = json.loads(files("hourglass").joinpath(COIN).read_text("utf-8"))
+    coin = Contract(artifact["abi"], bytes.fromhex(artifact["bytecode"]["object"].removeprefix("0x")))
+    async with open_silent_payer(load_network(user.folder / "network.yaml")) as payer:
+        token = await create(payer.chain, author.account, coin.encode_creation_code(str(payer.address)))
+        allow = payer.chain.machine.encode_call("authorizeWorkflowCreator", str(safe.address), True)
+        await payer.send(CallContract(payer.chain.state_machine, allow))
+        await payer.send(CallContract(token, coin.encode_call("mint", str(safe.address), 9)))
+        prices = replace(PRICES, token=token, workflow_fee=0, phase_fee=9)
+        await open_vault(payer.chain, author.account, prices)
+    author.project = {"workflows": PROJECT["workflows"], "funding": {"schedules": {"deposit": "2 ether"}}}
+    answer = await user.do(*author.write())
+    assert "registerWorkflow" in functions(answer["batches"][0])
+    assert "startNow" not in functions(answer["batches"][0])
+
+    ran = await user.run(*author.write(), *user.options)
+    assert ran.exit_code == 0, ran.output
+    assert f"cannot pay the fee of 9 of {token}" in " ".join(ran.output.split())
+    async with open_silent_payer(load_network(user.folder / "network.yaml")) as payer:
+        (schedule,) = await (await open_schedule_account(payer)).schedules.list_timed_overviews()
+        await payer.send(CallContract(token, coin.encode_call("mint", str(schedule.schedule), 9)))
+    (batch,) = (await user.do(*author.write()))["batches"]
+    assert functions(batch) == ["startNow"]
+
+
 async def test_a_rerun_neither_tops_up_nor_restarts_what_the_author_has_stopped(author: Author) -> None:
     answer = await author.publish()
     schedule = answer["schedules"][0]["schedule"]
@@ -262,6 +333,23 @@ async def test_changed_limits_are_applied_without_a_new_release(author: Author) 
     assert feeds_of(answer) == {31_337: feeds_of(first)[31_337]}
     assert (await author.gas(author.account.address, 31_337))[:2] == ("0.5 ETH", "0.05 ETH")
 
+    # A later aggregator is paid too. The former stays listed, because it could be the creator's own keeper.
+    later = str(author.user.safe.address)
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        (former,) = await payer.chain.aggregators()
+        change = payer.chain.machine.encode_call("setAggregators", [later])
+        await payer.send(CallContract(payer.chain.state_machine, change))
+    ran = await author.user.run(*author.write(), "--yes")
+    assert author.sent == ["setTerms"]
+    assert f"not aggregators: {former}" in " ".join(ran.output.split())
+    assert (await author.user.ask("gas", "show"))["relayers"] == f"{former}, {later}"
+
+    # The paused schedule is not created again, so nothing restarts the shorter executions.
+    await author.user.run("schedule", "pause", first["schedules"][0]["schedule"])
+    author.source = SOURCE.replace('"1d2m"', '"1d1m"')
+    ran = await author.user.run(*author.write(), "--skip-policies", "--yes")
+    assert "no schedule restarts the stream" in " ".join(ran.output.split())
+
 
 async def test_a_changed_immutable_choice_is_refused_until_the_feed_is_replaced(author: Author) -> None:
     old = feeds_of(await author.publish())
@@ -285,7 +373,12 @@ async def test_a_changed_immutable_choice_is_refused_until_the_feed_is_replaced(
     assert tuple(new) == CHAINS
     assert not {*new.values()} & {*old.values()}
     assert "deposit" not in author.sent
-    assert (feeds_of(await author.publish()), author.sent) == (new, [])
+    await author.user.ask("gas", "cover", old[31_337], "--max-gas", "0", "--chain", "31337")
+    ran = await author.user.run(*author.write(), "-o", "json")
+    assert (feeds_of(json.loads(ran.stdout)), author.sent) == (new, [])
+    shown = " ".join(ran.stderr.split())
+    assert shown.count("covers the replaced feed") == 1
+    assert f"hourglass gas cover {old[31_338]} --max-gas 0 --chain 31338" in shown
 
 
 async def test_a_safe_launches_in_one_batch_per_chain_and_upgrades_in_two_rounds(author: Author) -> None:

@@ -1,5 +1,7 @@
 """What a schedule's limits and deposit are too low for."""
 
+import re
+
 import pytest
 
 from hourglass import Context, Workflow
@@ -23,21 +25,29 @@ def test_what_suffices_is_not_spoken_of() -> None:
 
 
 @pytest.mark.parametrize(
-    ("said", "words"),
+    ("said", "words", "option"),
     [
-        (told(43_200, 10 * START), "0.01 ETH a day (--per-day), which pays for about 10 of 43,200 starts"),
-        (told(1, START - 1), "a day (--per-day), but a start costs about 0.001 ETH"),
-        (told(1, START, START - 1), "may not pay for a start, which costs about 0.001 ETH"),
+        (told(43_200, 10 * START), "0.01 ETH a day, which pays for about 10 of 43,200 starts", "--per-day"),
+        (told(1, START - 1), "a day, but a start costs about 0.001 ETH", "--per-day"),
+        (told(1, START, START - 1), "may not pay for a start, which costs about 0.001 ETH", None),
         (
             told(1, START, most_for_gas=GWEI // 2),
-            "while gas costs 10 gwei: it pays at most 0.5 gwei (--max-gas-price)",
+            "while gas costs 10 gwei: it pays at most 0.5 gwei",
+            "--max-gas-price",
         ),
     ],
     ids=["fewer starts than a day has", "not one start a day", "not one start at all", "gas is too dear"],
 )
-def test_each_amount_that_is_too_low_is_named_with_its_option(said: str, words: str) -> None:
+def test_each_amount_that_is_too_low_is_named_with_its_option(
+    said: str, words: str, option: str | None
+) -> None:
     assert words in said
-    assert said.count(".") - said.count("0.") <= 2
+    assert re.findall(r"`hourglass schedule limit (\S+)`", said) == ([option] if option else [])
+
+
+def test_a_declared_limit_that_is_too_low_is_named_with_its_setting() -> None:
+    said = " ".join(funding_warnings(1, START, 10 * GWEI, SpendingLimits(1, GWEI), ETHER, is_declared=True))
+    assert re.findall(r"`(.+?)`", said) == ["funding.schedules.max_gas_price", "funding.schedules.per_day"]
 
 
 @pytest.mark.parametrize(("overlap", "starts"), [("wait", 4), ("skip", 4), ("start", 1_440)])
