@@ -24,6 +24,7 @@ from hourglass.project.workflow_files import load_workflow
 
 if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork, LocalNode
+    from hourglass.workflow.identifiers import Address
 
 POLL_INTERVAL_S = 0.25
 MISSING_SET_RULE = "TableMissing"
@@ -46,6 +47,8 @@ class ReloadWatcher:
     """The deposit of each schedule, in ether."""
     _consumers: dict[str, list[str | None]] = field(default_factory=dict)
     """The consumer address of each phase at the last check, by workflow."""
+    _starts: dict[str, int] = field(default_factory=dict)
+    """The number of schedules that each workflow declared at the last check."""
     _names: dict[str, str] = field(default_factory=dict)
     """Maps each workflow's spec (FILE.py:NAME) to the name that the workflow had when the network started."""
     _running_versions: dict[str, set[str]] = field(default_factory=dict)
@@ -92,16 +95,9 @@ class ReloadWatcher:
                     await self._announce_reload(files, redefined, len(reloaded_by))
 
     async def _announce_reload(self, files: Sequence[str], redefined: Sequence[str], operators: int) -> None:
-        names = ", ".join(_relative_paths(path) for path in files)
-        _print_with_time(
-            f"[green]{escape(names)} has changed: all {operators} operators run the new code.[/green]"
-        )
         released = await self._released() if self._names else {}
-        for name in released.values():
-            _print_with_time(
-                f"{escape(name)} runs a published release, which this edit does not change. Publish again, or return "
-                "to your files with `hourglass workflow register FILE --without-release`."
-            )
+        unreleased = [name for spec, name in self._names.items() if spec not in released]
+        _print_with_time(describe_reload(files, operators, list(released.values()), unreleased))
         for spec in redefined:
             if spec not in self.schedules and spec not in released:
                 _print_with_time(
@@ -110,13 +106,13 @@ class ReloadWatcher:
                 )
                 _print_register_command(spec)
         for spec in self.served:
-            is_complete, consumers_changed = await self._validate_edited_workflow(spec)
+            is_complete, consumers_changed = await self._validate_edited_workflow(spec, spec in released)
             if not is_complete or spec in released:
                 continue
             if spec in self.schedules:
                 await self._register(spec, spec in redefined)
                 await self._sync_schedules(spec)
-            elif consumers_changed and spec not in redefined:
+            elif consumers_changed and spec not in redefined and not await self._has_current_consumers(spec):
                 _print_with_time(
                     "The workflow now delivers its results to another contract. Register the change:"
                 )
@@ -138,7 +134,17 @@ class ReloadWatcher:
                     released[spec] = name
         return released
 
-    async def _validate_edited_workflow(self, spec: str) -> tuple[bool, bool]:
+    async def _has_current_consumers(self, spec: str) -> bool:
+        """Return True if the latest version already delivers to the contracts that the edited code names.
+
+        Validation takes several seconds, in which the user may have registered the edit.
+        """
+        creator = self.network.deployment.admin.address
+        return self._consumers[spec] == await read_consumers(
+            self.network.network_file, creator, self._names[spec]
+        )
+
+    async def _validate_edited_workflow(self, spec: str, is_released: bool) -> tuple[bool, bool]:
         """Validate the edited workflow and print the findings.
 
         Returns two flags: whether the network has all the required operator sets, and whether the consumers changed.
@@ -161,13 +167,13 @@ class ReloadWatcher:
                 f"[red]✗[/red] This network lacks the operator set of {escape(', '.join(phases_without_set))}: restart "
                 "`hourglass dev`."
             )
-        if report["starts"] and spec not in self.schedules:
+        if report["starts"] > self._starts.get(spec, 0) and spec not in self.schedules:
+            command = "release publish" if is_released else f"schedule create {quote(_relative_paths(spec))}"
             _print_with_time(
-                "The workflow has schedules now. Restart `hourglass dev` to create them, or create them yourself:"
+                "The edit declares a new schedule. If it does not exist yet, this command creates it:"
             )
-            out.print(
-                f"  hourglass schedule create {quote(_relative_paths(spec))} --deposit 1", soft_wrap=True
-            )
+            out.print(f"  hourglass {command} --deposit {self.deposit}", soft_wrap=True)
+        self._starts[spec] = report["starts"]
         before, now = self._consumers[spec], [phase["consumer"] for phase in phases]
         self._consumers[spec] = now
         return not phases_without_set, bool(now) and now != before
@@ -222,6 +228,49 @@ class ReloadWatcher:
             command.kill()
             raise
         return bool(command.returncode), stdout.decode(), stderr.decode(errors="replace")
+
+
+async def read_consumers(network_file: Path, creator: "Address", name: str) -> list[str | None]:
+    """Return the consumer address of each phase of a workflow's latest version. Empty if none is registered."""
+    from hourglass.chain.client import EvmChain
+    from hourglass.cli.common.network import load_network
+    from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+    from hourglass.workflow.identifiers import PhaseIndex
+
+    config = load_network(network_file).chain
+    async with EvmChain.connect(config) as chain:
+        latest = await chain.latest_workflow(creator, name)
+        if latest is None:
+            return []
+        deliveries = await require_deliveries(chain, config)
+        consumers = [
+            await deliveries.get_consumer(latest.workflow_id, PhaseIndex(index))
+            for index in range(len(latest.definition.phases))
+        ]
+    return [None if consumer is None else str(consumer.account) for consumer in consumers]
+
+
+def describe_reload(
+    files: Sequence[str], operators: int, released: Sequence[str], unreleased: Sequence[str]
+) -> str:
+    """Return a message, in Rich markup, that says which workflows an edit affects.
+
+    `released` names the workflows that run a published release, and `unreleased` names those that run the files.
+    """
+    changed = escape(f"{', '.join(map(_relative_paths, files))} has changed")
+    reloaded = f"{changed}: all {operators} operators run the new code"
+    if not released:
+        return f"[green]{reloaded}.[/green]"
+    opening = (
+        f"[green]{reloaded} of {escape(', '.join(unreleased))}.[/green]" if unreleased else f"{changed}."
+    )
+    unaffected = (
+        f"{escape(name)} runs a published release, which the edit does not affect." for name in released
+    )
+    return (
+        f"{opening} {' '.join(unaffected)} Publish the edit with `hourglass release publish`, or return to your files "
+        "with `hourglass workflow register FILE --without-release`."
+    )
 
 
 def _print_register_command(spec: str) -> None:

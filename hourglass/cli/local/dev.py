@@ -343,6 +343,7 @@ def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...], is_
     out.print(f"  state machine    {network.deployment.state_machine}")
     out.print(f"  operator table   {network.deployment.operator_table}")
     out.print(f"  deliveries       {network.deployment.deliveries}")
+    out.print(f"  creator          {network.deployment.admin.address}")
     out.print(f"  guard            {network.deployment.guard}")
     if network.deployment.fee_vault is not None:
         out.print(f"  fee vault        {network.deployment.fee_vault}")
@@ -371,12 +372,23 @@ def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...], is_
         out.print(f"  {command}", soft_wrap=True)
     settings = network.folder / network.agents[0].name / "config.yaml"
     out.print(f"  hourglass doctor --config {settings}", soft_wrap=True)
-    out.print("\nWhen you save a change to a workflow's file, the operators run it at once.")
+    out.print(
+        "\nWhen you save a change to a workflow's file, the operators run it at once, until you publish a release."
+    )
 
 
 def execute_command(spec: str, workflow: "Workflow") -> str:
-    """Return the command that executes a workflow. It has `--input` only if the workflow reads its payload."""
+    """Return the command that executes a workflow.
+
+    It has `--input` only if the workflow reads its payload, and `--no-wait` if a stream keeps the execution running.
+    """
+    from hourglass.workflow.definition import is_stream_metadata
+    from hourglass.workflow.phases import PLANS
+
     command = f"hourglass workflow execute {quote(workflow.name)}"
+    phases = workflow.compile().phases
+    if any(PLANS[phase.phase_type].ticks and is_stream_metadata(phase.metadata) for phase in phases):
+        command += " --no-wait"
     if not reads_payload(workflow):
         return command
     return f"{command} --input {'ETH/USD' if spec == DEFAULT_WORKFLOW else 'PAYLOAD'}"

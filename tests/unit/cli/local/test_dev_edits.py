@@ -10,9 +10,10 @@ import pytest
 
 from agent.performers.code_files import NOT_RELOADED, RELOADED
 from hourglass.cli.local import code_changes as dev_edits
-from hourglass.cli.local.code_changes import ReloadWatcher
+from hourglass.cli.local.code_changes import ReloadWatcher, describe_reload
 
 FILE = "/somewhere/workflow.py"
+FEED = "0x" + "11" * 20
 
 
 class Operators:
@@ -63,3 +64,64 @@ async def test_an_edit_is_told_once_and_when_every_running_operator_has_it(
     assert "workflow.py has changed: all 2 operators run the new code." in said
     assert "hourglass workflow register /somewhere/workflow.py:wf" in said
     telling.cancel()
+
+
+def test_an_edit_is_reported_as_running_only_for_workflows_without_a_release() -> None:
+    only_released = describe_reload([FILE], 3, ["rates"], [])
+    assert "run the new code" not in only_released
+    assert "rates runs a published release" in only_released
+    mixed = describe_reload([FILE], 3, ["rates"], ["books"])
+    assert "run the new code of books." in mixed
+    assert "rates runs a published release" in mixed
+
+
+async def edit_twice(
+    monkeypatch: pytest.MonkeyPatch, report: dict[str, Any], released: dict[str, str]
+) -> None:
+    """Announce two reloads of a workflow without a consumer or schedule, after which `validate` returns `report`."""
+
+    async def validate(*_: object) -> tuple[bool, str, str]:
+        return False, json.dumps(report), ""
+
+    async def find_released(_: object) -> dict[str, str]:
+        return released
+
+    monkeypatch.setattr(ReloadWatcher, "_run_command", validate)
+    monkeypatch.setattr(ReloadWatcher, "_released", find_released)
+    network = SimpleNamespace(
+        network_file=None, deployment=SimpleNamespace(admin=SimpleNamespace(address=None))
+    )
+    watcher = ReloadWatcher(
+        cast("Any", network), [FILE], {}, "10", _consumers={FILE: [None]}, _names={FILE: "rates"}
+    )
+    for _ in range(2):
+        await watcher._announce_reload([FILE], [], 3)
+
+
+@pytest.mark.parametrize(("registered", "reminders"), [([None], 1), ([], 1), ([FEED], 0)])
+async def test_registering_a_new_consumer_is_suggested_unless_the_chain_has_it(
+    registered: list[str | None],
+    reminders: int,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    async def read_consumers(*_: object) -> list[str | None]:
+        return registered
+
+    monkeypatch.setattr(dev_edits, "read_consumers", read_consumers)
+    await edit_twice(monkeypatch, {"phases": [{"consumer": FEED, "findings": []}], "starts": 0}, {})
+    assert capsys.readouterr().out.count(f"hourglass workflow register {FILE}") == reminders
+
+
+@pytest.mark.parametrize(
+    ("released", "command"), [({}, f"schedule create {FILE}"), ({FILE: "rates"}, "release publish")]
+)
+async def test_a_new_schedule_gets_the_command_that_creates_it_once(
+    released: dict[str, str],
+    command: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    await edit_twice(monkeypatch, {"phases": [{"consumer": None, "findings": []}], "starts": 1}, released)
+    suggested = [line.strip() for line in capsys.readouterr().out.splitlines() if "--deposit" in line]
+    assert suggested == [f"hourglass {command} --deposit 10"]

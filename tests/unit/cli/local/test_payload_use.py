@@ -1,4 +1,4 @@
-"""`hourglass dev` suggests `--input` only for workflows that read it."""
+"""`hourglass dev` suggests `--input` only for workflows that read it, and `--no-wait` only for streams."""
 
 from hourglass import Context, Workflow
 from hourglass.cli.local.dev import DEFAULT_WORKFLOW, execute_command
@@ -12,6 +12,10 @@ def market_of(ctx: Context) -> str:
 
 async def constant(ctx: Context) -> str:
     return "payload"
+
+
+async def number(ctx: Context) -> int:
+    return 1
 
 
 async def direct(ctx: Context) -> str:
@@ -31,6 +35,14 @@ def command_for(handler: Handler[str]) -> str:
 def test_input_is_suggested_only_if_a_handler_reads_it() -> None:
     assert command_for(constant) == "hourglass workflow execute mine"
     assert command_for(direct) == command_for(indirect) == "hourglass workflow execute mine --input PAYLOAD"
+
+
+def test_only_a_stream_is_executed_without_waiting() -> None:
+    stream, series = Workflow("stream"), Workflow("series")
+    stream.continuous(operator_set=1, threshold="66.67%", timeout="1d", interval=10, keep="latest")(number)
+    series.continuous(operator_set=1, threshold="66.67%", timeout=60, interval=10, updates=3)(number)
+    assert execute_command("mine.py", stream) == "hourglass workflow execute stream --no-wait"
+    assert execute_command("mine.py", series) == "hourglass workflow execute series"
 
 
 def test_the_example_gets_a_market_that_its_feed_serves() -> None:
