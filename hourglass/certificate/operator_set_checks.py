@@ -321,7 +321,9 @@ def _check_stake_distribution(phase: PhaseDefinition, state: OperatorSetState) -
         yield Finding(
             Severity.WARNING,
             "one_can_stop_it",
-            f"The threshold can't be met without {'any of ' if len(needed) > 1 else ''}{addresses}.",
+            f"The threshold can't be met without {'any of ' if len(needed) > 1 else ''}{addresses}. The phase has no "
+            "result while such an operator is offline. In production, use an operator set whose stake is spread more "
+            "evenly.",
         )
 
 

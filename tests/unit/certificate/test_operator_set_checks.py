@@ -211,9 +211,7 @@ def test_one_operator_that_decides_alone_is_pointed_out_unless_any_stake_is_what
 
 
 def test_whoever_can_stop_a_phase_is_named() -> None:
-    assert text("one_can_stop_it", phase("only"), state(((90,), (10,)))).endswith(
-        f"without {'0x' + '01' * 20}."
-    )
+    assert f"without {'0x' + '01' * 20}." in text("one_can_stop_it", phase("only"), state(((90,), (10,))))
     assert "any of" in text("one_can_stop_it", phase("only", threshold=10_000))
 
 
