@@ -15,15 +15,29 @@ from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.policy_fields import describe_bounds, describe_guard, describe_policy
 from hourglass.cli.common.progress import show_progress
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_of
 from hourglass.operations.feeds.consumers import check_call_permission, check_starter_balance
+from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.identifiers import Address, OperatorSetId
+
+GUARDED_NAMES = {
+    ConsumerKind.STREAM_FEED: "GuardedStreamFeed",
+    ConsumerKind.PRICE_FEED: "GuardedPriceFeed",
+    ConsumerKind.FIXED_CALL: "GuardedFixedCall",
+}
+"""The name under which `hourglass deploy` lists a contract of each kind if it has a trust policy."""
+REVERT_CAUSES = {
+    "NoRound": "the feed has received no value since its deployment or its guard's last resume",
+    "AnswerStale": "the latest value is older than the feed's `stale after`",
+    "GuardStopped": "the guard is stopped",
+}
+"""Why a feed's reads revert, by the name of the custom error."""
 
 
 async def consumer(
@@ -48,6 +62,8 @@ async def consumer(
 
     Also shows its trust policy, guard and bounds, and whether the contract lacks a permission or ether.
     For a custom contract that extends ResultConsumer, shows the workflow creator whose results it accepts.
+
+    In JSON, `contract` is the contract's kind, such as StreamFeed, whether or not it is guarded.
     """
     with show_progress("Querying the chain"):
         remote = None if on_chain is None else await context.connect_remote_deliveries(on_chain)
@@ -72,6 +88,8 @@ async def consumer(
             fields |= await _read_trusted_quorum(contract, remote)
     if key and output is not Format.json:
         fields["values"] = "\n".join(_format_key(*item) for item in fields["values"].items())
+    if output is not Format.json and "policy" in fields and kind in GUARDED_NAMES:
+        fields["contract"] = GUARDED_NAMES[kind]
     show_record(output, fields)
 
 
@@ -159,7 +177,23 @@ async def _read_price_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
         fields |= {"answer": _format_decimal(answer, decimals), "updated": format_timestamp(updated)}
     elif rejected_at := await chain.view_or_none(load_contract("GuardedPriceFeed"), feed, "rejectedAt"):
         fields["halted"] = _describe_halt(rejected_at)
+    else:
+        fields |= await _explain_missing_answer(chain, feed)
     return fields
+
+
+async def _explain_missing_answer(chain: EvmChain, feed: Address) -> dict[str, str]:
+    """Say why the feed's reads revert. Returns an empty dict if a value has arrived since, or the cause is unknown."""
+    try:
+        await chain.view(load_contract("PriceFeed"), feed, "latestRoundData")
+    except RevertedError as error:
+        if cause := REVERT_CAUSES.get(error.error_name):
+            return {"no answer": f"reads revert with {error.error_name}, because {cause}"}
+    except ChainError as error:
+        # A custom consumer may have `decimals`, and a fallback function that returns nothing.
+        if error.reason is not Reason.CONTRACT_MISSING:
+            raise
+    return {}
 
 
 def _describe_halt(rejected_at: int) -> str:

@@ -91,8 +91,8 @@ async def stream(
     """Print each new value of a `keep="latest"` phase until Ctrl-C.
 
     Values come from the aggregators, which are not trusted: the command verifies that a stake quorum signed each value.
-    JSON output has one object per line, including the proof that a `StreamFeed` accepts. The proof of a keyed stream
-    covers only the keys chosen with --key.
+    JSON output has one object per line, including the `proof` that a feed's `update` accepts. The proof of a keyed
+    stream covers only the keys chosen with --key.
 
     Given a workflow's name, the command switches to each new version without missing a value. Given an ID, it reads
     only that version.

@@ -13,6 +13,7 @@ from hourglass.chain.codec import declare_functions, load_contract
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.timelock import Timelock
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.extensions.delivery.contracts.guards import read_guard
@@ -89,16 +90,18 @@ async def test_an_endpoint_failure_raises(read: Any) -> None:
         (ConsumerKind.PRICE_FEED, "PriceFeed RemotePriceFeed GuardedPriceFeed"),
         (ConsumerKind.FIXED_CALL, "FixedCall RemoteFixedCall GuardedFixedCall"),
         (ConsumerKind.WORKFLOW_STARTER, "WorkflowStarter RemoteWorkflowStarter"),
-        (ConsumerKind.OTHER, "Freezer GuardedTreasury"),
+        (ConsumerKind.OTHER, "Freezer GuardedTreasury GuardedUpkeep"),
         (None, "TimedSchedule Deliveries TrustPolicy"),
     ],
 )
 async def test_bundled_contracts_are_identified_by_their_views(kind: ConsumerKind | None, names: str) -> None:
     for name in names.split():
-        abi = json.loads(resources.files("hourglass.chain").joinpath("abi", f"{name}.json").read_bytes())[
-            "abi"
-        ]
+        package = resources.files("hourglass")
+        file = package.joinpath("chain", "abi", f"{name}.json")
+        if not file.is_file():
+            file = package.joinpath("templates", "contracts", "consumers", f"{name}.json")
+        abi = json.loads(file.read_bytes())["abi"]
         views = [entry["name"] for entry in abi if entry["type"] == "function" and not entry["inputs"]]
-        responses = dict.fromkeys(map(load_contract(name).encode_call, views), "0x" + "00" * 32)
+        responses = {keccak(f"{view}()".encode())[:4]: "0x" + "00" * 32 for view in views}
         chain = chain_with(lambda call, known=responses: known.get(call, REVERT))  # type: ignore[misc]
         assert await identify_consumer(chain, AT) is kind, name

@@ -29,11 +29,11 @@ class ConsumerKind(StrEnum):
 
 
 RESULT_CONSUMER_VIEWS = {
-    ConsumerKind.PRICE_FEED: "decimals",
-    ConsumerKind.FIXED_CALL: "target",
-    ConsumerKind.WORKFLOW_STARTER: "nextWorkflow",
+    ConsumerKind.PRICE_FEED: ("decimals",),
+    ConsumerKind.FIXED_CALL: ("target", "data"),  # An upkeep's forwarder has a target too.
+    ConsumerKind.WORKFLOW_STARTER: ("nextWorkflow",),
 }
-"""For each kind of result consumer, a view that the other kinds lack."""
+"""For each kind of result consumer, the views that together identify it."""
 
 
 async def identify_consumer(chain: EvmChain, address: Address) -> ConsumerKind | None:
@@ -48,7 +48,7 @@ async def identify_consumer(chain: EvmChain, address: Address) -> ConsumerKind |
     if not await has_view(ConsumerKind.PRICE_FEED, "workflowCreator"):
         adapter = ConsumerKind.KEYED_FEED_ADAPTER
         return adapter if await has_view(adapter, "feed") and await has_view(adapter, "priceId") else None
-    for kind, view in RESULT_CONSUMER_VIEWS.items():
-        if await has_view(kind, view):
+    for kind, views in RESULT_CONSUMER_VIEWS.items():
+        if all([await has_view(kind, view) for view in views]):
             return kind
     return ConsumerKind.OTHER
