@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import subprocess
 import time
 import urllib.request
@@ -62,6 +63,18 @@ class Author:
         answer = self._ask("eth_call", {"to": to, "data": _data(function, arguments)}, "latest")
         (number,) = decode(["uint256"], bytes.fromhex(answer[2:]))
         return number
+
+    def cast(self, line: str) -> int | None:
+        """Perform a guide's `cast call`, or its `cast send` with `bytes` arguments. The tests do not install cast."""
+        program, action, to, function, *words = shlex.split(line, comments=True)
+        assert program == "cast"
+        if action == "call":
+            assert words == ["--rpc-url", self.rpc_url]
+            return int(self.read(to, function[: function.index(")") + 1]))
+        options = ["--rpc-url", self.rpc_url, "--unlocked", "--from", self.account]
+        assert (action, words[-len(options) :]) == ("send", options)
+        self.send(to, function, *(bytes.fromhex(word.removeprefix("0x")) for word in words[: -len(options)]))
+        return None
 
     def _ask(self, method: str, *parameters: object) -> Any:
         question = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}

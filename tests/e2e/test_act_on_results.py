@@ -19,6 +19,7 @@ from guides import ROOT, blocks
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network, load_paying_account
+from hourglass.common.keccak import keccak
 
 GUIDE, DELIVERIES, CLIENT, UNGUARDED = PAGES = [
     ROOT / "docs" / "developers" / f"{name}.md"
@@ -57,6 +58,7 @@ class Reader:
         told = line
         for placeholder, value in {
             "0x…": address,
+            "CONSUMER": address,
             "http://127.0.0.1:…": self.chain["rpc_url"],
             "RPC_URL": self.chain["rpc_url"],
             "DELIVERIES": self.chain["deliveries"],
@@ -98,7 +100,7 @@ class Reader:
         """Edit `prices.py` as the guide shows."""
         self.restore_workflow()
         (edited,) = blocks(GUIDE, "text")
-        argument = edited.partition("…, ")[2].strip().replace("0x…", consumer)
+        argument = edited.partition("…, ")[2].strip().replace("CONSUMER", consumer)
         self.change("prices.py", "\n)\n", f", {argument}\n")
 
 
@@ -123,9 +125,9 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
 
 
 def test_the_guide_delivers_a_price_to_a_guarded_consumer_and_a_guarded_feed(reader: Reader) -> None:
-    serve, register, deploy_policy, install, create, again, execute, look, deploy_feed = commands(GUIDE)
+    serve, register, deploy_policy, install, create, again, execute, look, *rest = commands(GUIDE)
+    read, deploy_feed, why, deliver = rest
     assert serve == f"hourglass dev --workflow {SERVED[0]}"
-    assert reader.author.account in GUIDE.read_text("utf-8")
 
     reader.restore_workflow()
     reader.run(register)
@@ -134,16 +136,29 @@ def test_the_guide_delivers_a_price_to_a_guarded_consumer_and_a_guarded_feed(rea
     board = address_in(reader.run(create.replace("POLICY", policy)), "Deployed to:")
     reader.deliver_to(board)
     reader.run(again)
-    assert "COMPLETED" in reader.run(execute)
-    until("the price in the consumer", lambda: reader.author.read(board, "cents()") == 500_100)
+    executed = reader.run(execute)
+    assert "COMPLETED" in executed
+    read = read.replace("CONSUMER", board).replace("RPC_URL", reader.chain["rpc_url"])
+    until("the price in the consumer", lambda: reader.author.cast(read) == 500_100)
+    execution = re.findall(r"0x\w{64}", executed)[0]
+    reader.run(why.replace("EXECUTION", execution))
+    assert re.search(r"^state +delivered$", reader.run(deliver.replace("EXECUTION", execution)), re.MULTILINE)
     shown = reader.run(look, board)
     assert policy in shown
 
     feed = address_in(reader.run(deploy_feed.replace("POLICY", policy)))
+    empty = reader.run(look, feed)
+    assert re.search(r"^contract +GuardedPriceFeed$", empty, re.MULTILINE)
+    assert "reads revert with NoRound" in empty
     reader.deliver_to(feed)
     reader.run(again)
     reader.run(execute)
     until("the price in the feed", lambda: "5001.00" in reader.run(look, feed))
+
+
+def test_the_guide_quotes_the_selector_of_an_unpinned_payload() -> None:
+    selector = keccak(b"PayloadNotPinned()")[:4].hex()
+    assert f"`0x{selector}` is `PayloadNotPinned`" in GUIDE.read_text("utf-8")
 
 
 def test_the_unguarded_consumers_deploy_and_receive_a_price(reader: Reader) -> None:

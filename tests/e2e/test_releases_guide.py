@@ -40,7 +40,7 @@ async def denied(ctx: Context) -> str:
             names.append(name)
     return "denied: " + "+".join(names) + "."
 """
-pytestmark = [pytest.mark.timeout(10 * PATIENCE_S)]
+pytestmark = [pytest.mark.timeout(15 * PATIENCE_S)]
 
 
 def add_dependency(project: Path, wheels: Path) -> None:
@@ -73,25 +73,34 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
     terminal, wheels = Terminal(tmp_path), tmp_path / "wheels"
     wheels.mkdir()
     (create, validate), (test,), (verify,) = (blocks(page, "sh") for page in (WRITE, TEST, MANAGE))
-    serve, publish, status, upgrade, roll_back, with_dependency = blocks(GUIDE, "sh")
+    serve, publish, status, upgrade, roll_back, schedule, list_executions, with_dependency = blocks(
+        GUIDE, "sh"
+    )
     terminal.run(create)
     terminal.save_files(WRITE)
     terminal.save_files(TEST)
     assert "0 errors" in terminal.run(validate)
-    assert "3 passed" in terminal.run(test)
+    assert "4 passed" in terminal.run(test)
     with terminal.running(f"{serve.strip()} --index {wheels}") as network:
+        wait_for_output(network, "creator +0x")
         wait_for_output(network, "handlers +confined")
-        assert round(price_in(terminal.run(publish)), -5) == 500_000
+        assert round(price_in(terminal.run(publish)), -4) == 500_000
         assert re.search(r"rates v1 \(current\)\s+✓ [\d.]+ % of operator set 1", terminal.run(status))
-        assert round(price_in(terminal.run(upgrade)), -7) == 50_000_000
-        wait_for_output(network, "rates runs a published release")
+        upgraded = terminal.run(upgrade)
+        assert "4 passed" in upgraded
+        assert round(price_in(upgraded), -4) == 550_000
+        wait_for_output(network, r"workflow\.py has changed\. rates runs a published release")
         rolled_back = terminal.run(roll_back)
-        assert round(price_in(rolled_back), -5) == 500_000  # although the local file has the new code
+        assert round(price_in(rolled_back), -4) == 500_000  # although the local file has the new code
         assert "rates v1, rates v3 (current)" in rolled_back
+        assert re.search(r"rates\W+60s\W.*running", terminal.run(schedule))
         add_dependency(terminal.folder, wheels)
         terminal.run(f"export PIP_INDEX_URL={wheels} XDG_CACHE_HOME={tmp_path}/cache\n{with_dependency}")
-        assert round(price_in(terminal.run("hourglass workflow execute rates")), -3) == 5_000
-        latest, previous, _ = json.loads(terminal.run("hourglass release list -o json"))
+        assert round(price_in(terminal.run("hourglass workflow execute rates")), -2) == 5_500
+        # The test has started four executions itself. The schedule's first may take longer than `until` waits.
+        while terminal.run(list_executions).count("COMPLETED") <= 4:
+            assert "running" in terminal.run("hourglass schedule list")
+        latest, previous, *_ = json.loads(terminal.run("hourglass release list -o json"))
     checkout = Terminal(shutil.copytree(terminal.folder, tmp_path / "checkout"))
     checkout.run(verify.replace("0x…", latest["digest"]))
     assert checkout.run(f"{verify.strip().replace('0x…', previous['digest'])} || echo exit $?").endswith(

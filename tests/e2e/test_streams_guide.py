@@ -1,16 +1,22 @@
 """The guide docs/developers/streams.md, followed command by command."""
 
+import asyncio
 import json
 import re
 from pathlib import Path
 
 import pytest
 from commands import Shell, local_network, until
+from e2e.test_tutorial import Terminal, wait_for_output
+from foundry import Author
 from guides import blocks, done
+
+from hourglass.cli.common.network import load_network, load_paying_account
+from hourglass.cli.local.code_changes import read_consumers
 
 GUIDE = "docs/developers/streams.md"
 OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
-pytestmark = pytest.mark.timeout(400)  # Ten commands, each a process of its own.
+pytestmark = pytest.mark.timeout(400)  # Twenty commands, each a process of its own.
 
 
 def found_in(printed: str, name: str) -> str:
@@ -24,30 +30,58 @@ def first_value(shell: Shell, line: str) -> dict:
     return json.loads(done(shell, f"{line} --once -o json"))
 
 
+def pull_a_price(shell: Shell, lines: list[str], feed: str) -> None:
+    """Deploy the guide's contract, and submit a proof through it."""
+    author = Author(load_network(shell.network_file).chain.rpc_url)
+    install, create, fetch, send, look = (
+        line.replace("RPC_URL", author.rpc_url).replace("CREATOR", author.account).replace("FEED", feed)
+        for line in lines
+    )
+    empty = done(shell, look)
+    assert re.search(r"^contract +GuardedStreamFeed$", empty, re.MULTILINE)
+    assert "reads revert with NoRound" in empty
+    done(shell, install)
+    reader = found_in(Terminal(shell.folder).run(create), "Deployed to:")
+    author.cast(send.replace("READER", reader).replace("PROOF", json.loads(done(shell, fetch))["proof"]))
+    assert author.read(reader, "cents()") == 500_100
+    shown = shell.ask("consumer", feed)
+    assert (shown["contract"], shown["answer"]) == ("StreamFeed", "5001.00")
+    assert "no answer" not in shown
+
+
 @pytest.mark.slow
 def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
-    serve, *lines = [line for block in blocks(GUIDE, "sh") for line in block.splitlines()]
-    assert serve == "hourglass dev --workflow ticker.py"
-    register, execute, look, deploy_policy, deploy, register_again, execute_again, look_at_feed, by_hand = (
-        lines
+    (serve,), start, (watch,), (deploy_policy, deploy), pull, push, (by_hand,) = (
+        block.splitlines() for block in blocks(GUIDE, "sh")
     )
+    assert serve == "hourglass dev --workflow ticker.py"
+    (register, execute, look), (register_again, execute_again, status) = start, push
     program = blocks(GUIDE, "python")[0]
     (edited,) = (block for block in blocks(GUIDE, "text") if "deliver_to=" in block)
-    (tmp_path / "ticker.py").write_text(program, "utf-8")
+    terminal = Terminal(tmp_path)
+    terminal.save_files(GUIDE)
     with local_network(tmp_path, "ticker.py", operators=3) as shell:
         done(shell, register)
         done(shell, execute)
         assert first_value(shell, look)["value"] == "500100"
+        with terminal.running(watch) as watching:
+            wait_for_output(watching, " 500100$")
         policy = found_in(done(shell, deploy_policy.replace("OWNER", OWNER)), "policy")
-        feed = found_in(done(shell, deploy.replace("POLICY", policy)), "feed")
+        deploy = deploy.replace("POLICY", policy)
+        pull_a_price(shell, pull, found_in(done(shell, deploy), "feed"))
 
-        arguments = edited.partition("…, ")[2].strip().replace("0x…", feed)
+        # An empty feed shows that an aggregator has pushed the price.
+        feed = found_in(done(shell, f"{deploy} --description pushed"), "feed")
+        arguments = edited.partition("…, ")[2].strip().replace("FEED", feed)
         shell.file("ticker.py", program.replace(",\n)\n", f", {arguments}\n"))
         done(shell, register_again)
+        creator = load_paying_account(load_network(shell.network_file)).address
+        assert asyncio.run(read_consumers(shell.network_file, creator, "ticker")) == [feed]
         execution = json.loads(done(shell, f"{execute_again} -o json"))["execution"]
-        until("the price in the feed", lambda: "5001.00" in done(shell, look_at_feed, feed))
+        until("the price in the feed", lambda: shell.ask("consumer", feed)["answer"] == "5001.00")
+        status = status.replace("EXECUTION", f"{execution} -o json")
         until(
             "its status",
-            lambda: f"kept up to date in {feed}" in shell.ask("status", execution)[0]["delivery"],
+            lambda: f"kept up to date in {feed}" in json.loads(done(shell, status))[0]["delivery"],
         )
-        assert not done(shell, f"{by_hand} --once", feed), "its price is new enough"
+        assert not done(shell, f"{by_hand.replace('FEED', feed)} --once"), "its price is new enough"
