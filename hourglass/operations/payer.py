@@ -7,7 +7,7 @@ from typing import Self
 
 from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.create2 import SALT, compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.endpoints.advice import Advise, with_error_advice
 from hourglass.chain.transactions.pricing import TransactionCause
@@ -75,11 +75,11 @@ class Payer:
         """Send a transaction and wait until it is mined. Raises ChainError."""
         return await self.progress.during(label, self.sender.send(call))
 
-    async def deploy(self, name: str, code: bytes) -> tuple[Address, int]:
+    async def deploy(self, name: str, code: bytes, salt: bytes = SALT) -> tuple[Address, int]:
         """Deploy a contract unless it already exists. Return its address and the gas used.
 
         Raises ConfigError or ChainError.
         """
-        deploying = deploy_if_missing(self.chain, self.sender, code)
+        deploying = deploy_if_missing(self.chain, self.sender, code, salt)
         gas_used = await self.progress.during(f"Deploying {name}", deploying)
-        return compute_create2_address(code), gas_used
+        return compute_create2_address(code, salt), gas_used

@@ -65,6 +65,8 @@ UNTIL_FINALIZED = MAX_CONFIRMATIONS
 """The value of a consumer's `confirmations` that requires the result's block to be finalized."""
 DEFAULT_CONSUMER_GAS = 500_000
 """A consumer's default gas limit: enough to write three new storage slots and do some arithmetic."""
+MAX_CONSUMER_GAS = 10_000_000
+"""The contracts' `MAX_GAS_LIMIT`. They check it only after the registration, whose version then has no consumers."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from typing import Any
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.definition import MAX_CONFIRMATIONS, Consumer
+from hourglass.workflow.definition import MAX_CONFIRMATIONS, MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.durations import parse_duration
 from hourglass.workflow.identifiers import Address, BasisPoints, to_address
 
@@ -140,6 +140,10 @@ def _parse_consumer(given: object, where: str) -> Consumer:
         return Consumer(parse_address(given, where, "`deliver_to`"))
     if given.chain_id is not None and require_int(given.chain_id, where, "consumer's chain id") < 1:
         raise DefinitionError(f"{where}: a chain ID must be at least 1, not {given.chain_id}.")
+    if not 1 <= require_int(given.gas_limit, where, "consumer's gas limit") <= MAX_CONSUMER_GAS:
+        raise DefinitionError(
+            f"{where}: `gas_limit` must be from 1 to {MAX_CONSUMER_GAS:,}, not {given.gas_limit:,}."
+        )
     if given.confirmations is not None:
         if given.chain_id is None:
             raise DefinitionError(

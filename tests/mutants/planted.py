@@ -549,8 +549,8 @@ MUTANTS = (
         "a policy's reporting quorum is not checked",
         "a consumer trusts reports from a weaker quorum than its policy allows",
         TRUST_POLICY,
-        "(str(avs), number), threshold, stake)",
-        "(str(avs), number), 10_000, stake)",
+        "threshold >= rules.min_threshold and ",
+        "",
         test="tests/integration/cli/test_policy_commands.py::test_a_destination_consumer_needs_a_policy_that_allows_the_reporting_quorum",
     ),
     Mutant(

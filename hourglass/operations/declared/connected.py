@@ -6,6 +6,7 @@ can name the feed. Its record is the phase's consumer on the chain, which only t
 
 import inspect
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from hourglass.errors import ConfigError
@@ -17,6 +18,11 @@ from hourglass.operations.consumer_lookup import (
 )
 from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed, with_feeds
 from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases, require_prices
+from hourglass.operations.declared.following import (
+    can_follow,
+    describe_late_updates,
+    describe_lower_threshold,
+)
 from hourglass.operations.declared.scales import require_same_scales
 from hourglass.operations.declared.terms import naming_settings
 from hourglass.operations.payer import Payer
@@ -24,7 +30,7 @@ from hourglass.operations.project.settings import ProjectConfig, find_project, l
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
 
@@ -127,10 +133,10 @@ async def keep_declared_feeds(
     """Return the definition with its project's existing feeds, and warn about each consumer that it still changes.
 
     The project is the one that contains the workflow's code, or else the current folder. `search_destinations` is as
-    for `register`. Raises ChainError. Raises ConfigError if a feed's phase or decimals have changed, or if the
+    for `register`. Raises ChainError. Raises ConfigError if a feed could not follow the definition, or if the
     project file is unusable and a consumer would change.
     """
-    if await payer.chain.latest_workflow(payer.address, definition.name) is None:
+    if (latest := await payer.chain.latest_workflow(payer.address, definition.name)) is None:
         return definition
     try:
         folder = payer.project or _project_of(workflow) or find_project()
@@ -141,11 +147,33 @@ async def keep_declared_feeds(
         return definition
     feeds = await find_workflow_feeds(payer, project, workflow, definition)
     await require_same_scales(payer, feeds)
-    for text in describe_unreadable_chains(payer, feeds):
+    warnings = _check_following(feeds, replace(latest, definition=definition))
+    for text in (*warnings, *describe_unreadable_chains(payer, feeds)):
         payer.progress.note(text)
     definition = with_feeds(definition, feeds)
     await warn_about_consumer_changes(payer, definition, search_destinations)
     return definition
+
+
+def _check_following(feeds: Sequence[DeclaredFeed], version: RegisteredWorkflow) -> list[str]:
+    """Raise ConfigError if an existing feed would reject a version's values. Return the warnings about the others."""
+    warnings: list[str] = []
+    for feed in feeds:
+        if feed.address is None:
+            continue
+        phase = version.definition.phases[feed.phase]
+        with naming_settings(f"feeds.{feed.name}"):
+            if not can_follow(feed, version):
+                raise invalid_config_error(
+                    f"The feed {feed.address} on chain {feed.chain_id} would reject every value of {phase.name!r}. It "
+                    "needs the same kind of phase, operator set, `sign_definition` and keyed interval as before. Undo "
+                    "the change, or add the feed's addresses to `replaces` and run `hourglass release publish`."
+                )
+            warnings += (
+                describe_lower_threshold(feed, phase, "this definition"),
+                describe_late_updates(feed, phase),
+            )
+    return list(filter(None, dict.fromkeys(warnings)))
 
 
 def _project_of(workflow: Workflow) -> Path | None:

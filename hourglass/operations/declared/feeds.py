@@ -7,9 +7,15 @@ from pathlib import Path
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.errors import ConfigError
-from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
+from hourglass.extensions.delivery.contracts.trust_policy import (
+    TrustPolicy,
+    describe_forbidden_reporters,
+    policy_at,
+    policy_of,
+)
 from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.feed_kinds import FeedDesign, design_feed
+from hourglass.operations.declared.following import describe_late_updates
 from hourglass.operations.declared.plan import FeedAddress, Plan, Step
 from hourglass.operations.declared.terms import (
     describe_rules,
@@ -29,6 +35,7 @@ from hourglass.operations.feeds.policy import (
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.feeds.stream_feeds import expiry_warning
 from hourglass.operations.feeds.subscribing import connect_consumer
+from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.policies.finding import project_policies
 from hourglass.operations.project.policies import require_separate_owner
 from hourglass.operations.project.settings import ProjectConfig
@@ -76,9 +83,11 @@ class PolicyPlanner:
             elif not (is_listed and self.site.source.chain.chain_id == LOCAL_CHAIN):
                 await self._check_policy(TrustPolicy(chain, self.address), deployed)
         for feed in feeds:
-            if feed not in deployed:
-                with naming_settings(f"feeds.{feed.name}"):
+            with naming_settings(f"feeds.{feed.name}"):
+                if feed not in deployed:
                     await self._plan_feed(feed)
+                if warning := describe_late_updates(feed, self.version.definition.phases[feed.phase]):
+                    self.plan.notes.append(warning)
 
     async def _terms(self) -> PolicyTerms:
         config, target = self.project.policies[self.name], self.site.target
@@ -104,6 +113,7 @@ class PolicyPlanner:
         terms, target, source_id = await self._terms(), self.site.target, self.site.source.chain.chain_id
         rules = choose_rules(terms, self.version)
         check_rules(rules, self.version)
+        await require_guard(target, self.site.destination_id)
         if terms.min_stake is None and not rules.min_stake and source_id != LOCAL_CHAIN:
             raise invalid_config_error(
                 "A phase has no `required_stake`, so operators with little stake could certify its results. Set it "
@@ -125,7 +135,8 @@ class PolicyPlanner:
             )
 
         async def deploy() -> None:
-            self.address = (await deploy_trust_policy(self.site, self.version, terms))[0].address
+            deployed, _ = await deploy_trust_policy(self.site, self.version, terms, must_trust=True)
+            self.address = deployed.address
 
         immutable = describe_rules(rules) | {"overlap": exact_duration(rules.overlap_s)}
         text = (
@@ -209,15 +220,25 @@ class PolicyPlanner:
                 "readers must submit the values."
             )
 
-    async def _check_min_stake(self, design: FeedDesign) -> None:
-        """Raise ConfigError if the policy would reject the deployment, which follows the registration."""
-        min_stake = next((term.value for term in design.terms if term.setting == "min_stake"), None)
-        if min_stake is None:
-            return
+    async def _check_deployment(self, feed: DeclaredFeed, design: FeedDesign) -> None:
+        """Raise ConfigError if the feed's constructor would revert, because the deployment follows the registration."""
+        chain = self.site.target.chain
         if self.address is None:
             rules = choose_rules(await self._terms(), self.version)
         else:
-            rules = (await TrustPolicy(self.site.target.chain, self.address).state()).rules
+            rules = (await TrustPolicy(chain, self.address).state()).rules
+        if not self.version.definition.phases[feed.phase].is_stream:
+            deliveries = await self.site.deliveries()
+            if quorum := await describe_forbidden_reporters(chain, deliveries.address, rules):
+                raise invalid_config_error(
+                    f"On chain {feed.chain_id}, the policy {self.name} does not allow {quorum}. That quorum alone "
+                    "vouches for every result there. Let the policy's `operator_sets`, `threshold` and `min_stake` "
+                    "allow it, or list only the other chains in the feed's `chains`."
+                )
+            return
+        verifier, _ = await find_verifier(self.site.source.chain, *self.version.operator_set(feed.phase))
+        await require_verifier(chain, verifier)
+        min_stake = next(term.value for term in design.terms if term.setting == "min_stake")
         if min_stake < rules.min_stake:
             raise invalid_config_error(
                 f"`min_stake` is {format_stake(min_stake)}, and the policy {self.name} needs at least "
@@ -226,7 +247,7 @@ class PolicyPlanner:
 
     async def _plan_feed(self, feed: DeclaredFeed) -> None:
         design = await self._design(feed, is_new=True)
-        await self._check_min_stake(design)
+        await self._check_deployment(feed, design)
         self._warn_unless_pushed(feed)
 
         async def deploy() -> None:

@@ -1,6 +1,7 @@
 """Keeps the declared feeds connected in a rollback, although they may be newer than the restored release."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import combinations
 
@@ -11,12 +12,17 @@ from hourglass.operations.consumer_lookup import (
     read_consumers,
 )
 from hourglass.operations.declared.connected import describe_unreadable_chains, find_feeds
-from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed, with_feeds
+from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
+from hourglass.operations.declared.following import (
+    can_follow,
+    describe_late_updates,
+    describe_lower_threshold,
+)
 from hourglass.operations.declared.scales import read_deployed_scales
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project, load_project
 from hourglass.operations.running_executions import versions_newest_first
-from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import WorkflowDefinition
 
 
 async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> WorkflowDefinition:
@@ -46,7 +52,7 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
         payer.progress.note(text)
     version, kept = replace(latest, definition=restored), []
     for feed in feeds:
-        if _can_follow(feed, version):
+        if can_follow(feed, version):
             kept.append(replace(feed, phase_name=restored.phases[feed.phase].name))
         elif feed.address is not None:
             payer.progress.note(
@@ -55,8 +61,10 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
             )
     kept = await _without_other_scales(payer, kept, restored)
     _warn_about_unknown_scales(payer, kept, restored)
-    for feed in kept:
-        _warn_about_threshold(payer, feed, restored)
+    for text in dict.fromkeys(
+        text for feed in kept for text in _find_warnings(payer, feed, restored) if text
+    ):
+        payer.progress.note(text)
     return with_feeds(restored, kept)
 
 
@@ -88,21 +96,15 @@ def _warn_about_unknown_scales(
         )
 
 
-def _warn_about_threshold(payer: Payer, feed: DeclaredFeed, restored: WorkflowDefinition) -> None:
-    """Warn if a stream's feed is newer than a release, and was connected to a phase with a higher threshold.
-
-    The feed itself is not read, because a rollback must work while the feed's chain is unreachable.
-    """
-    assert feed.connected_phase is not None
-    phase, threshold = restored.phases[feed.phase], feed.connected_phase.phase.consensus_threshold
+def _find_warnings(payer: Payer, feed: DeclaredFeed, restored: WorkflowDefinition) -> Iterator[str]:
+    """Yield the reasons why a feed may not serve the release's values. An empty text is no reason."""
+    phase = restored.phases[feed.phase]
     own = consumer_slots(restored, payer.chain.chain_id).get((feed.phase, feed.chain_id))
-    is_newer = own is None or own.account != feed.address
-    if is_newer and phase.is_stream and threshold > phase.consensus_threshold:
-        payer.progress.note(
-            f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, may need a threshold of "
-            f"{threshold / 100:g}%, and this release has {phase.consensus_threshold / 100:g}%. If the feed rejects "
-            "its values, publish that release's code with the higher threshold."
-        )
+    if own is None or own.account != feed.address:
+        yield describe_lower_threshold(feed, phase, "this release")
+    # An invalid setting must not block a rollback.
+    with suppress(ConfigError):
+        yield describe_late_updates(feed, phase)
 
 
 async def _phases_with_consumers(payer: Payer, restored: WorkflowDefinition) -> set[str]:
@@ -117,13 +119,3 @@ async def _phases_with_consumers(payer: Payer, restored: WorkflowDefinition) -> 
         if version.definition_hash != digest:
             break
     return names
-
-
-def _can_follow(feed: DeclaredFeed, version: RegisteredWorkflow) -> bool:
-    """Return True if an existing feed accepts the values of a version."""
-    names = [each.name for each in version.definition.phases]
-    return (
-        feed.connected_phase is not None
-        and names[feed.phase : feed.phase + 1] == [feed.connected_phase.phase.name]
-        and feed.connected_phase.terms == ConnectedPhase(version, feed.phase).terms
-    )

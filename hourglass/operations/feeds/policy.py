@@ -6,11 +6,14 @@ from dataclasses import dataclass
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
+from hourglass.chain.create2 import SALT, compute_create2_address
+from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.trust_policy import (
     PolicyAccounts,
     PolicyRules,
     default_overlap_s,
+    policy_at,
     policy_creation_code,
 )
 from hourglass.operations.feeds.bounds import MAX_SECONDS
@@ -47,9 +50,13 @@ class PolicyTerms:
 
 
 async def deploy_trust_policy(
-    site: Site, workflow: RegisteredWorkflow, terms: PolicyTerms
+    site: Site, workflow: RegisteredWorkflow, terms: PolicyTerms, *, must_trust: bool = False
 ) -> tuple[DeployedContract, RegisteredWorkflow]:
-    """Deploy a policy, and return it with the version that it trusts first. Raises ConfigError or ChainError."""
+    """Deploy a policy, and return it with the version that it trusts first. Raises ConfigError or ChainError.
+
+    An identical policy that exists is returned instead. With `must_trust`, that is so only while it has no other
+    definition.
+    """
     source, progress = site.source.chain, site.source.progress
     first = (
         workflow if terms.release is None else await _version_with_release(source, workflow, terms.release)
@@ -75,7 +82,23 @@ async def deploy_trust_policy(
         progress.note(
             "! The policy has no minimum stake. Set `required_stake` on every phase to give it one."
         )
-    return await site.deploy("TrustPolicy", policy_creation_code(accounts, rules, first.definition)), first
+    code = policy_creation_code(accounts, rules, first.definition)
+    salt = await _salt_for_trust(site.target.chain, code, first.definition_hash) if must_trust else SALT
+    return await site.deploy("TrustPolicy", code, salt), first
+
+
+async def _salt_for_trust(chain: EvmChain, code: bytes, definition_hash: bytes) -> bytes:
+    """Return the first salt whose address is free, or has a policy that will keep trusting the definition.
+
+    An earlier release's policy has the same code if the author returns to that release, and may be retiring it.
+    """
+    salt = SALT
+    while policy := await policy_at(chain, compute_create2_address(code, salt)):
+        state = await policy.state()
+        if (state.current, state.pending) == (definition_hash, None):
+            break
+        salt = bytes(keccak(salt))
+    return salt
 
 
 def choose_rules(terms: PolicyTerms, first: RegisteredWorkflow) -> PolicyRules:

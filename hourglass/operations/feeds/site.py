@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import SALT
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
@@ -48,10 +49,10 @@ class Site:
             return await require_deliveries(chain, self.target.network.chain)
         return EvmDeliveries(chain, chain.state_machine)
 
-    async def deploy(self, name: str, code: bytes) -> DeployedContract:
+    async def deploy(self, name: str, code: bytes, salt: bytes = SALT) -> DeployedContract:
         """Deploy a contract on the target chain, unless it already exists. Raises ConfigError or ChainError."""
         warn_if_unguarded(self.target.progress, self.target.chain.chain_id, name, load_contract(name))
-        address, gas_used = await self.target.deploy(name, code)
+        address, gas_used = await self.target.deploy(name, code, salt)
         return DeployedContract(name, address, self.target.chain.chain_id, gas_used)
 
 

@@ -5,7 +5,7 @@ from typing import Annotated
 from pydantic import AfterValidator, Field
 
 from hourglass.settings.types import ChecksummedAddress, StrictModel
-from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
+from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS, MAX_CONSUMER_GAS
 
 Word = Annotated[str, Field(pattern=r"^0x[0-9a-fA-F]{64}$")]
 
@@ -54,7 +54,7 @@ class FeedConfig(StrictModel):
     max_table_age: str | None = None
     """For a stream, the greatest age of an operator table; at most 13d. Default: 10d, or more if the stream needs it.
     """
-    gas_limit: int = Field(default=DEFAULT_CONSUMER_GAS, ge=1, lt=2**32)
+    gas_limit: int = Field(default=DEFAULT_CONSUMER_GAS, ge=1, le=MAX_CONSUMER_GAS)
     """The gas limit of each update, as in `Consumer`."""
     replaces: tuple[ChecksummedAddress, ...] = ()
     """The addresses of earlier feeds to abandon, in quotes. A successor is deployed, and they get no more values."""

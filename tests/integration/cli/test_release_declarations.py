@@ -359,6 +359,7 @@ async def test_a_changed_immutable_choice_is_refused_until_the_feed_is_replaced(
         (feed, "min_stake", 20),
         (feed, "payload", "BTC"),
         (feed, "chains", [1]),
+        (feed, "gas_limit", 10_000_001),
         (policy, "delay", "2h"),
         (author.project, "owners", {31_338: str(author.user.safe.address)}),
         (feed, "decimals", 8),
@@ -479,14 +480,24 @@ async def test_a_registration_keeps_the_feeds_of_the_workflows_project_or_names_
         assert [text for text in notes if text.startswith("! ") and f"Disconnect {address}" in text]
 
 
-async def test_a_registration_refuses_to_move_the_phase_of_a_feed(author: Author) -> None:
+async def test_a_registration_refuses_a_phase_that_its_feed_cannot_follow(author: Author) -> None:
     del author.project["funding"]
     feeds = feeds_of(await author.publish())
-    moved = SOURCE.format(code=1).replace("@ticker.continuous", f"{EARLIER_PHASE}@ticker.continuous")
-    (author.folder / "moved.py").write_text(moved)
-    with pytest.raises(ConfigError, match=feeds[31_337]):
-        await author.user.ask(*REGISTER, "moved.py:ticker")
+    for name, change in {
+        "moved": ("@ticker.continuous", f"{EARLIER_PHASE}@ticker.continuous"),
+        "unsigned": (" sign_definition=True,", ""),
+        "other_set": ("operator_set=1", "operator_set=2"),
+    }.items():
+        (author.folder / f"{name}.py").write_text(SOURCE.format(code=1).replace(*change))
+        with pytest.raises(ConfigError, match=feeds[31_337]):
+            await author.user.ask(*REGISTER, f"{name}.py:ticker")
     assert await author.connected() == (1, feeds)
+
+    laxer = SOURCE.format(code=1).replace("66.67%", "60%").replace('"1h"', '"70m"')
+    (author.folder / "laxer.py").write_text(laxer)
+    shown = " ".join((await author.user.run(*REGISTER, "laxer.py:ticker")).output.split())
+    assert "may need a threshold of 66.67%" in shown
+    assert "updates a steady price only every 70m" in shown
 
 
 async def test_a_network_file_that_lacks_a_chain_does_not_drop_its_feed(
@@ -541,11 +552,46 @@ async def test_a_successor_that_its_policy_would_reject_is_refused_before_the_ol
     author.project["feeds"]["Price"]["min_stake"] = 10
     assert tuple(feeds_of(await author.publish())) == CHAINS
 
+    # The destination chain accepts reports from a table with a stake of 50.
+    author.source = SOURCE.replace("**TERMS, timeout=60", "**TERMS | dict(required_stake=60), timeout=60")
+    author.project["workflows"].append("w.py:rates")
+    author.project["policies"]["rates"] = {"workflow": "rates", "operator_sets": [1]}
+    author.project["feeds"]["rates"] = {"policy": "rates", "decimals": 8}
+    assert "On chain 31338, the policy rates does not allow the quorum" in await author.refusal()
+    author.project["policies"]["rates"]["min_stake"] = 50
+    answer = await author.user.ask(*author.write(), "--yes", "--skip-policies")
+    assert tuple(feeds_of(answer, "rates")) == CHAINS
+
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        (verifier,) = await payer.chain.view(payer.chain.machine, payer.chain.state_machine, "verifier")
+    await author.safes[31_338].chain.request("anvil_setCode", str(verifier), "0x")
+    author.project["feeds"]["Price"]["replaces"] += feeds_of(answer).values()
+    assert "Chain 31338 has no verifier" in await author.refusal()
+
+
+async def test_a_successor_for_an_earlier_release_gets_no_policy_that_retires_that_release(
+    author: Author,
+) -> None:
+    del author.project["funding"]
+    first = await author.publish()
+    await author.publish(2)
+    # The source chain's policy admits the abandoned release, and the other one still waits.
+    await author.safes[31_337].chain.increase_time(3_601)
+    author.project["feeds"]["Price"] |= {"stale_after": "2h", "replaces": list(feeds_of(first).values())}
+    answer = await author.publish()
+    assert len(answer["feeds"]) == len(CHAINS)
+    assert not {feed["policy"] for feed in answer["feeds"]} & {feed["policy"] for feed in first["feeds"]}
+    assert ((await author.publish())["feeds"], author.sent) == (answer["feeds"], [])
+
 
 async def test_a_release_that_ends_the_updates_of_a_feed_causes_a_warning(author: Author) -> None:
     del author.project["funding"]
     author.project["feeds"]["Price"]["max_table_age"] = "2d"
-    await author.publish()
+    assert "steady price" not in (await author.user.run(*author.write(), "--yes")).output
+    # The update that is due after an hour waits for the second tick.
+    author.source = SOURCE.replace('interval="1s"', 'interval="40m"')
+    shown = " ".join((await author.user.run(*author.write())).output.split())
+    assert shown.count("70m old, but 'price' updates a steady price only every 80m") == 1
     author.source = SOURCE.replace(', deliver_when=moved_by("1%", or_older_than="1h")', "")
     author.source = author.source.replace('"1d2m"', '"3d"')
     ran = await author.user.run(*author.write())
@@ -739,11 +785,12 @@ async def test_a_release_is_not_registered_while_the_creator_cannot_pay_the_depo
 async def test_a_rollback_warns_about_a_newer_feed_that_may_need_a_higher_threshold(author: Author) -> None:
     del author.project["funding"]
     old = feeds_of(await author.publish())
-    author.source = SOURCE.replace("66.67%", "90%")
-    author.project["feeds"]["Price"]["replaces"] = list(old.values())
+    author.source = SOURCE.replace("66.67%", "90%").replace('"1h"', '"10m"')
+    author.project["feeds"]["Price"] |= {"stale_after": "15m", "replaces": list(old.values())}
     await author.publish()
     shown = " ".join((await author.user.run(*ROLLBACK)).output.split())
     assert shown.count("may need a threshold of 90%") == 2
+    assert shown.count("15m old, but 'price' updates a steady price only every 1h") == 1
 
 
 async def test_other_decimals_need_another_phase_name_so_that_a_rollback_cannot_rescale(

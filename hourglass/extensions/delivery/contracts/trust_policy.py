@@ -11,7 +11,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.errors import RevertedError
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, OperatorSetId
 from hourglass.workflow.phases import PhaseType
@@ -115,23 +114,11 @@ class TrustPolicy(DeployedContract):
         return None if text is None else repr(bytes(text))[2:-1]
 
     async def objection_to_reporters(self, deliveries: Address) -> str:
-        """Return the reason why the rules forbid the quorum that signs a deliveries contract's reports, or "".
-
-        The source chain's deliveries contract has no such quorum.
-        """
-        read = partial(self.chain.view_or_none, load_contract("GuardedRemoteDeliveries"), deliveries)
-        if await read("homeChain") is None:
-            return ""
-        avs, number, threshold, stake = [
-            await read(view) for view in ("avs", "operatorSetId", "threshold", "minStake")
-        ]
-        try:
-            await self.read("requireQuorum", (str(avs), number), threshold, stake)
-        except RevertedError:
+        """Return the reason why the rules forbid the quorum that signs a deliveries contract's reports, or ""."""
+        if quorum := await describe_forbidden_reporters(self.chain, deliveries, (await self.state()).rules):
             return (
-                f"Policy {self} does not allow the quorum that signs reports here: operator set {avs}/{number}, "
-                f"a threshold of {threshold / 100:g} % and a minimum stake of {stake}. That quorum alone vouches for "
-                "every result here. Deploy a policy that allows it, or ask the AVS for a stricter deliveries contract."
+                f"Policy {self} does not allow {quorum}. That quorum alone vouches for every result here. Deploy a "
+                "policy that allows it, or ask the AVS for a stricter deliveries contract."
             )
         return ""
 
@@ -156,6 +143,25 @@ class TrustPolicy(DeployedContract):
     def build_propose_call(self, definition: WorkflowDefinition) -> CallContract:
         """Build the call that proposes a definition."""
         return self.build_call("propose", *definition_tuple(definition))
+
+
+async def describe_forbidden_reporters(chain: EvmChain, deliveries: Address, rules: PolicyRules) -> str:
+    """Describe the quorum that signs a deliveries contract's reports if `requireQuorum` would reject it, or return "".
+
+    The source chain's deliveries contract has no such quorum. Raises ChainError.
+    """
+    read = partial(chain.view_or_none, load_contract("GuardedRemoteDeliveries"), deliveries)
+    if await read("homeChain") is None:
+        return ""
+    avs, number, threshold, stake = [
+        await read(view) for view in ("avs", "operatorSetId", "threshold", "minStake")
+    ]
+    if (avs, number) in rules.operator_sets and threshold >= rules.min_threshold and stake >= rules.min_stake:
+        return ""
+    return (
+        f"the quorum that signs reports here: operator set {avs}/{number}, a threshold of {threshold / 100:g} % and a "
+        f"minimum stake of {stake}"
+    )
 
 
 async def policy_of(chain: EvmChain, consumer: Address) -> TrustPolicy | None:

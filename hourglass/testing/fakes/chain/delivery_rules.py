@@ -13,7 +13,7 @@ from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered,
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ReportedResult
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.definition import Consumer
+from hourglass.workflow.definition import MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.execution import PhaseStatus, status_at
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -27,7 +27,6 @@ DELIVERIES = Address(b"\xde" * ADDRESS_BYTES)
 """The address of the fake `Deliveries` contract."""
 SET_CONSUMER = keccak(b"setConsumer(bytes32,uint32,address,uint32)")[:SELECTOR_BYTES]
 SET_STARTER = keccak(b"setStarter(address,bool)")[:SELECTOR_BYTES]
-MAX_GAS_LIMIT = 10_000_000
 MAX_REASON_BYTES = 256
 GAS_RESERVE = 8_000
 DELIVER_OVERHEAD_GAS = 130_000
@@ -70,8 +69,8 @@ def _set_consumer(
         raise DeliveriesReverted("WorkflowStateMachine", "UnknownWorkflow", workflow_id)
     if progress.sender != workflow.creator:
         raise DeliveriesReverted("Deliveries", "NotTheCreator", str(workflow.creator), str(progress.sender))
-    if not 1 <= consumer.gas_limit <= MAX_GAS_LIMIT:
-        raise DeliveriesReverted("Deliveries", "GasLimitOutOfRange", MAX_GAS_LIMIT, consumer.gas_limit)
+    if not 1 <= consumer.gas_limit <= MAX_CONSUMER_GAS:
+        raise DeliveriesReverted("Deliveries", "GasLimitOutOfRange", MAX_CONSUMER_GAS, consumer.gas_limit)
     new_consumer = None if consumer.account == ZERO_ADDRESS else consumer
     phase_key, named_at = (workflow_id, phase), state.consumer_set_at
     before = state.consumers.get(phase_key)

@@ -122,6 +122,9 @@ def test_each_chain_has_one_contract() -> None:
             oracle(given, None)
     with pytest.raises(DefinitionError, match="only be set for a consumer on another chain"):
         oracle(Consumer(FEED, confirmations=5), None)
+    for gas_limit in (0, 10_000_001):
+        with pytest.raises(DefinitionError, match="`gas_limit` must be from 1 to 10,000,000"):
+            oracle(Consumer(FEED, gas_limit, chain_id=8453), None)
     with pytest.raises(DefinitionError, match="a chain ID must be at least 1"):
         oracle(Consumer(FEED, chain_id=0), None)
 
