@@ -33,6 +33,11 @@ PADDING = 64
 """Number of bits above the text that are always set, because Python shortens an integer that starts with zeros."""
 MAX_PREFILTERED_LENGTH = 512
 """Maximum length of a text for `Prefilter`. Hashing every substring of a longer text can cost more than the search."""
+PREFILTER_SETS = (rb"[0-9]", CHARACTER_SETS[0], rb"[0-9A-Za-z+/_-]", *CHARACTER_SETS[1:])
+PREFILTER_ALPHABETS = tuple(re.compile(characters + b"*", re.DOTALL) for characters in PREFILTER_SETS)
+"""The alphabets of `Prefilter`, whose texts have no escapes. Two more sets spare it most lookups in a log line: a hash
+has no long run of decimal digits, and a timestamp has none of base64.
+"""
 HEX_DIGITS = string.hexdigits.encode()
 ESCAPE_START = re.compile(r"[%&\\]")
 
@@ -61,16 +66,21 @@ class Prefilter:
     def __init__(self, needles: Iterable[str]) -> None:
         self._salt = os.urandom(16)
         self._salted: set[bytes] = set()
-        lengths = defaultdict[int, set[int]](set)
+        lengths = defaultdict[bytes, set[int]](set)
         for needle in needles:
             data = needle.encode("utf-8", "replace")
             if data.isascii() and not ESCAPE_START.search(needle):
                 data = data.replace(b" ", b"+")
                 self._salted.add(self._salt + data)
-                lengths[_narrowest_alphabet(data)].add(len(data))
+                lengths[PREFILTER_SETS[_narrowest_alphabet(data, PREFILTER_ALPHABETS)]].add(len(data))
         self._runs = [
-            (alphabet, re.compile(b"%b{%d,}" % (CHARACTER_SETS[alphabet], min(sizes)), re.DOTALL), sizes)
-            for alphabet, sizes in lengths.items()
+            (
+                re.compile(b"%b{%d,}" % (characters, min(sizes)), re.DOTALL),
+                # A needle does not fit the narrower alphabets, so a base64 needle cannot start in the digits of a hash.
+                b"" if characters in PREFILTER_SETS[:2] else HEX_DIGITS,
+                sizes,
+            )
+            for characters, sizes in lengths.items()
         ]
 
     def rules_out(self, text: str) -> bool:
@@ -81,10 +91,9 @@ class Prefilter:
         return self._salted.isdisjoint(
             [
                 salt + run[start : start + length]
-                for alphabet, pattern, lengths in self._runs
+                for pattern, digits, lengths in self._runs
                 for run in pattern.findall(data)
-                # A needle does not fit the narrower alphabets, so a base64 needle cannot start in the digits of a hash.
-                for digits_at in [len(run.rstrip(HEX_DIGITS)) if alphabet else len(run)]
+                if (digits_at := len(run.rstrip(digits)))
                 for length in lengths
                 for start in range(min(digits_at, len(run) - length + 1))
             ]
@@ -206,8 +215,8 @@ def replace_secret(text: str, secret: str, replacement: str) -> str:
         return replacement.join([*kept, text[position:]])
 
 
-def _narrowest_alphabet(data: bytes) -> int:
-    return next(index for index, alphabet in enumerate(ALPHABETS) if alphabet.fullmatch(data))
+def _narrowest_alphabet(data: bytes, alphabets: Iterable[re.Pattern[bytes]] = ALPHABETS) -> int:
+    return next(index for index, alphabet in enumerate(alphabets) if alphabet.fullmatch(data))
 
 
 def _low_bytes(text: str) -> bytes:

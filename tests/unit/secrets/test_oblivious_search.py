@@ -91,8 +91,10 @@ def test_search_finds_whatever_the_exact_pattern_matches() -> None:
 def test_prefilter_changes_no_result_of_the_search(monkeypatch: pytest.MonkeyPatch) -> None:
     chance = random.Random(3)
     alphabets = (
+        "0123456789",
         "0123456789abcdef",
         "abcXYZ019",
+        "ab1+/-_",
         "abc +/-_=",
         'ab1 ,"?',
         "ab1%&\\",
