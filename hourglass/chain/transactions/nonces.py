@@ -7,6 +7,7 @@ No state is stored on disk. After a restart, only the nonces of leftover pending
 is sent until those nonces are mined or cancelled.
 """
 
+from collections import Counter
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -157,6 +158,8 @@ class NonceTracker:
     _inconsistent_since: float | None = field(default=None, init=False)
     """The time since which the chain's nonces have contradicted earlier reads."""
     _mined: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
+    _mined_purposes: Counter[Hashable] = field(default_factory=Counter, init=False)
+    """The purposes of the nonces in `_mined`. Nearly every call has none of them, and then needs no search."""
     _deferred: list[tuple[frozenset[Hashable], float]] = field(default_factory=list, init=False)
     """The calls that this sender is holding back because another sender's pending transaction has the same effect.
 
@@ -194,7 +197,7 @@ class NonceTracker:
 
     def _reset(self) -> None:
         """Forget all transactions, and wait for those in the mempool as after a restart."""
-        for records in (self.open, self._mined, self._deferred):
+        for records in (self.open, self._mined, self._mined_purposes, self._deferred):
             records.clear()
         self._startup_nonce, self.mined = None, 0
 
@@ -233,9 +236,19 @@ class NonceTracker:
         """Record that one of the nonce's transactions was mined."""
         tracked.outcome, tracked.mined_at = NonceMined(transaction, receipt), now
         self.open.pop(tracked.nonce, None)
+        if tracked.nonce in self._mined:
+            self._forget_mined(tracked.nonce)
         self._mined[tracked.nonce] = tracked
+        self._mined_purposes.update(tracked.purposes)
         while len(self._mined) > MAX_REMEMBERED_NONCES:
-            del self._mined[min(self._mined)]
+            self._forget_mined(min(self._mined))
+
+    def _forget_mined(self, nonce: int) -> TrackedNonce:
+        tracked = self._mined.pop(nonce)
+        for purpose in tracked.purposes:
+            if remaining := self._mined_purposes.pop(purpose) - 1:
+                self._mined_purposes[purpose] = remaining
+        return tracked
 
     def mark_replaced(self, tracked: TrackedNonce) -> None:
         """Record that another sender's transaction consumed the nonce."""
@@ -282,6 +295,8 @@ class NonceTracker:
 
     def _successful_nonces(self, call: Call) -> Iterator[TrackedNonce]:
         """Iterate over the mined nonces in which this call succeeded."""
+        if self._mined_purposes.keys().isdisjoint(_deduplication_keys(call)):
+            return
         for tracked in _nonces_with_equivalent_call(self._mined, call):
             match tracked.outcome:
                 case NonceMined(SentTransaction(sent), receipt) if (
@@ -328,7 +343,7 @@ class NonceTracker:
         This picks up transactions that a reorg removed, transactions of a previous run, and unused nonces.
         """
         for nonce in [nonce for nonce in self._mined if nonce >= self.mined]:
-            tracked = self._mined.pop(nonce)
+            tracked = self._forget_mined(nonce)
             tracked.outcome, tracked.since, tracked.used_since = None, now, None
             self.open[nonce] = tracked
         for nonce in range(self.mined, max(until, self.open_nonce_limit)):

@@ -217,9 +217,9 @@ class TransactionSender:
         if group is None or len(group.calls) >= MAX_BATCH_CALLS:
             group = self._pending_batches[cause] = _PendingBatch()
             group.task = asyncio.create_task(self._send_pending_batch(group, cause))
-        if call not in group.calls:
+        index = [*group.calls, call].index(call)
+        if index == len(group.calls):
             group.calls.append(call)
-        index = group.calls.index(call)
         group.waiters += 1
         try:
             return (await asyncio.shield(group.task))[index]
@@ -314,11 +314,10 @@ class TransactionSender:
         ]
         if len(new) > 1:
             batch = await self.chain.build_batch(sorted(new, key=attrgetter("place")), self.account.address)
-        alone = [call for call in calls if batch is None or not includes_call(batch, call)]
+        shared = [batch.gas if batch is not None and includes_call(batch, call) else None for call in calls]
+        alone = [call for call, gas in zip(calls, shared, strict=True) if gas is None]
         found = iter(await asyncio.gather(*map(self._simulate, alone)))
-        return batch, [
-            batch.gas if batch is not None and includes_call(batch, call) else next(found) for call in calls
-        ]
+        return batch, [next(found) if gas is None else gas for gas in shared]
 
     async def _simulate(self, call: Call) -> int | RevertedError:
         """Simulate a call, and return its gas estimate or its revert error.
