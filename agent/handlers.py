@@ -48,7 +48,7 @@ WATCH_TIMEOUT_S = 10.0
 """Timeout for evaluating a condition. Conditions are usually polled every few seconds, so a slower result is stale."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, like `PerformerCall`
 class Invocation:
     """The inputs for one invocation of workflow code."""
 

@@ -20,7 +20,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.trigger_conditions import Condition
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which would make each call's instance several times slower to build
 class PerformerCall:
     """All inputs of one handler call."""
 

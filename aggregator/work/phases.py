@@ -83,7 +83,10 @@ class OpenAttempt:
         regular attempt.
         """
         if work is None or self.terms is None:
-            return work is not None and work.started == self.work.started
+            # This runs for every open attempt after every block, and the event is nearly always the same object.
+            return work is not None and (
+                work.started is self.work.started or work.started == self.work.started
+            )
         is_on_its_way = self.driver is not None and self.driver.session.is_submitting
         return (
             is_on_its_way and replace(work.started, deadline=self.work.started.deadline) == self.work.started
