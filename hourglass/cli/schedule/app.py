@@ -350,6 +350,7 @@ async def delete(context: AccountContext, address: ScheduleAddress, cancel: Canc
     if cancel:
         await _cancel_executions(account, address)
     await account.send_owner_call(parse_address_argument(address), "withdraw", WITHDRAW_ALL)
+    await account.withdraw_tokens(parse_address_argument(address))
     print_note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")
 
 

@@ -5,6 +5,8 @@ from typing import Any
 
 from hourglass.chain.builds import find_earlier_deployments
 from hourglass.chain.calls import Receipt
+from hourglass.chain.fees.tokens import balance_of
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
@@ -23,6 +25,14 @@ class ScheduleAccount(Payer):
     async def send_owner_call(self, schedule: Address, function: str, *arguments: Any) -> Receipt:
         """Send an owner-only call to a schedule."""
         return await self.send(self.schedules.build_owner_call(schedule, function, *arguments))
+
+    async def withdraw_tokens(self, schedule: Address) -> None:
+        """Withdraw a schedule's balance and refunds in every token of the current fee vault. Raises ChainError."""
+        if (vault := await FeeVault.find(self.chain)) is None:
+            return
+        for token in filter(None, await vault.tokens()):
+            if await balance_of(self.chain, token, schedule) or await vault.credit(token, schedule):
+                await self.send_owner_call(schedule, "withdrawToken", str(token))
 
     async def cancel_executions(self, schedule: Address) -> list[ExecutionId]:
         """Cancel every running execution that a schedule started, and return their IDs. Raises ChainError."""
