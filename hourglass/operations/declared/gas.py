@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 from hourglass.chain.fees.gas_deposits import MAX_RELAYERS, GasAccount, GasDeposits, GasTarget
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.common.amounts import WEI_PER_GWEI
+from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
+from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
 from hourglass.operations.consumer_lookup import (
     consumer_slots,
 )
@@ -22,8 +23,11 @@ from hourglass.operations.gas_deposits import (
 )
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.schedules.creating import DEFAULT_DEPOSIT_DAYS
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.series import decode_continuous_metadata
+
+DAY_S = 86_400
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +40,8 @@ class Covered:
     is_feed: bool = True
     replaces: tuple[Address, ...] = ()
     """The feed's predecessors, on any chain."""
+    heartbeat_s: int = 0
+    """The age at which aggregators update the feed, or 0 if they never do."""
 
 
 def find_covered(
@@ -47,22 +53,34 @@ def find_covered(
     for feed in feeds:
         if feed.chain_id != chain.chain_id:
             continue
-        if by_name[feed.workflow].phases[feed.phase].is_stream:
-            replaces = tuple(map(Address.parse, feed.config.replaces))
+        if (phase := by_name[feed.workflow].phases[feed.phase]).is_stream:
+            label, replaces = (
+                f"the updates of the feed {feed.name}",
+                tuple(map(Address.parse, feed.config.replaces)),
+            )
             covered.append(
-                Covered(f"the updates of the feed {feed.name}", _address_of(feed), replaces=replaces)
+                Covered(label, _address_of(feed), replaces=replaces, heartbeat_s=_heartbeat_s(phase))
             )
         else:
             has_results = True
     for definition in definitions:
         for (index, chain_id), consumer in consumer_slots(definition, site.source.chain.chain_id).items():
             if chain_id == chain.chain_id and definition.phases[index].is_stream:
-                covered.append(Covered(f"the updates of {consumer.account}", _constant(consumer.account)))
+                label, heartbeat_s = (
+                    f"the updates of {consumer.account}",
+                    _heartbeat_s(definition.phases[index]),
+                )
+                covered.append(Covered(label, _constant(consumer.account), heartbeat_s=heartbeat_s))
             elif chain_id == chain.chain_id:
                 has_results = True
     if has_results and site.destination_id is not None:
         covered.append(Covered("the deliveries of results", _constant(chain.state_machine), is_feed=False))
     return covered
+
+
+def _heartbeat_s(stream: PhaseDefinition) -> int:
+    rule = decode_continuous_metadata(stream.metadata).deliver_when
+    return 0 if rule is None else rule.heartbeat_s
 
 
 def _address_of(feed: DeclaredFeed) -> Callable[[], Address | None]:
@@ -80,9 +98,29 @@ async def plan_gas(plan: Plan, site: Site, budget: GasBudget, covered: Sequence[
     planner = _GasPlanner(plan, site, budget, deposits, await deposits.account(payer.address))
     planner.plan_payment()
     await planner.plan_terms()
+    updates_per_day = 0
     for contract in covered:
-        await planner.plan_cover(contract)
+        interval_s = await planner.plan_cover(contract)
+        if contract.heartbeat_s:
+            updates_per_day += DAY_S // max(contract.heartbeat_s, interval_s)
         await planner.note_replaced(contract)
+    await planner.note_low_limits(updates_per_day)
+
+
+async def note_uncovered(plan: Plan, site: Site, covered: Sequence[Covered]) -> None:
+    """Name the feeds whose updates nobody pays for, on a chain without a declared deposit. Raises ChainError."""
+    payer = site.target
+    for contract in covered:
+        if not contract.heartbeat_s:
+            continue
+        if (address := contract.address()) is not None:
+            deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+            if (await deposits.target(payer.address, address)).max_gas:
+                continue
+        plan.notes.append(
+            f"! No gas deposit on chain {payer.chain.chain_id} pays for {contract.label}, so an aggregator sends them "
+            "only if its `feeds_of` lists you. To pay for them, declare `funding.gas`."
+        )
 
 
 def _unpaid_wei(account: GasAccount, budget: GasBudget) -> int:
@@ -134,13 +172,18 @@ class _GasPlanner:
             text = f"Pay {ETHER.format_amount(wei)} into the gas deposit, once."
             self.plan.steps.append(Step(chain_id, text, pay, wei))
 
-    async def plan_terms(self) -> None:
+    @property
+    def _limits(self) -> tuple[int, int]:
+        """The daily limit and the highest gas price that the deposit will have, in wei."""
         account, budget = self.account, self.budget
         per_day = account.per_day if account.has_terms else budget.deposit // DEFAULT_DEPOSIT_DAYS
-        limits = (
+        return (
             per_day if budget.per_day is None else budget.per_day,
             budget.max_gas_price or account.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI,
         )
+
+    async def plan_terms(self) -> None:
+        account, limits = self.account, self._limits
         current, relayers = (account.per_day, account.max_gas_price), await self._choose_relayers()
         if (limits, relayers) == (current, account.relayers):
             return
@@ -183,7 +226,8 @@ class _GasPlanner:
             return listed
         return *listed, *unpaid
 
-    async def plan_cover(self, contract: Covered) -> None:
+    async def plan_cover(self, contract: Covered) -> int:
+        """Plan the contract's cover, and return the seconds between its paid calls."""
         address, budget = contract.address(), self.budget
         target = (
             GasTarget() if address is None else await self.deposits.target(self.site.target.address, address)
@@ -201,6 +245,31 @@ class _GasPlanner:
                     text,
                     lambda: self._send("setTarget", contract.address(), max_gas, interval_s),
                 )
+            )
+        if 0 < contract.heartbeat_s < interval_s:
+            self.plan.notes.append(
+                f"! The gas deposit on chain {self._chain_id} pays for {contract.label} only every {interval_s} s, but "
+                f"`or_older_than` is {contract.heartbeat_s} s. Lower the deposit's `interval_s` in `funding`."
+            )
+        return interval_s
+
+    async def note_low_limits(self, updates_per_day: int) -> None:
+        """Warn if the limits would stop the payments at the current gas price, even if no price moves."""
+        (per_day_wei, cap_wei), fees = self._limits, await self.site.target.chain.fees()
+        price_wei, label = (
+            fees.base_fee_wei + fees.priority_fee_wei,
+            f"The gas deposit on chain {self._chain_id}",
+        )
+        if price_wei > cap_wei:
+            self.plan.notes.append(
+                f"! {label} pays nothing while gas costs {format_gwei(price_wei, 3)}: it pays at most "
+                f"{format_gwei(cap_wei)}. Raise its `max_gas_price` in `funding`."
+            )
+        elif per_day_wei < updates_per_day * (update_wei := FEED_UPDATE.gas * price_wei):
+            self.plan.notes.append(
+                f"! {label} may spend {ETHER.format_amount(per_day_wei)} a day, which now pays for about "
+                f"{per_day_wei // update_wei:,} of the {updates_per_day:,} updates that `or_older_than` needs. Raise "
+                "its `per_day` in `funding`."
             )
 
     async def note_replaced(self, contract: Covered) -> None:

@@ -15,7 +15,7 @@ from hourglass.operations.consumer_lookup import (
 from hourglass.operations.declared.connected import describe_unreadable_chains, find_workflow_feeds
 from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner
-from hourglass.operations.declared.gas import find_covered, plan_gas
+from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
 from hourglass.operations.declared.plan import Plan, Step
 from hourglass.operations.declared.scales import require_same_scales
 from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
@@ -216,7 +216,9 @@ class Declarations:
                 funding.gas_by_chain.get(chain_id, funding.gas),
                 find_covered(site, self.definitions, feeds),
             )
-            if budget is not None and covered:
+            if budget is None:
+                await note_uncovered(plan, site, covered)
+            elif covered:
                 await plan_gas(plan, site, budget, covered)
                 funded.add(chain_id)
         unused = [f"gas_by_chain.{chain_id}" for chain_id in funding.gas_by_chain if chain_id not in funded]

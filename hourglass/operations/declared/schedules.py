@@ -23,7 +23,12 @@ from hourglass.operations.schedules.creating import (
     ScheduleCreator,
     WorkflowStartRules,
 )
-from hourglass.operations.schedules.funding import find_fee_token, find_token_shortfall
+from hourglass.operations.schedules.funding import (
+    find_fee_token,
+    find_funding_warnings,
+    find_token_shortfall,
+    quote_ether_fee,
+)
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -169,6 +174,7 @@ class SchedulePlanner:
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei))
         elif await self._review(existing):
             plan.steps.append(Step(chain_id, f"Trust the schedule {address} to start {name}.", create))
+        await self._note_low_limits(creator, rule, existing)
         lacks_tokens = await self._note_missing_tokens(existing)
         if timed is None or not await self._needs_first_start(timed, existing):
             return
@@ -177,10 +183,57 @@ class SchedulePlanner:
             plan.notes.append(
                 f"! The stream of {name} is not started. Run this command again once its schedule has the tokens."
             )
+        elif shortfall := await self._explain_missing_ether(timed, existing):
+            plan.notes.append(f"! The stream of {name} is not started, because {shortfall}.")
         else:
             payload = _describe_payload(timed.payload)
             text = f"Start the stream of {name} with {payload}, once. Its schedule pays the fee."
             plan.steps.append(Step(chain_id, text, start))
+
+    async def _note_low_limits(
+        self, creator: ScheduleCreator, rule: WorkflowStartRules, existing: ScheduleOverview | None
+    ) -> None:
+        """Warn if a schedule could not pay for this release's starts.
+
+        The starts that `publish` sends ignore the limits, so the next occurrence would be the first to fail.
+        """
+        if existing is None:
+            initiator, balance_wei, limits = creator.creator, creator.deposit_wei, creator.limits
+            if creator.has_default_limit:
+                limits = await creator.fit_limits(self.version, rule)
+        elif is_active(existing) and existing.limits is not None:
+            initiator, balance_wei = existing.schedule, await self._spendable_wei(existing)
+            limits = _with_budget(existing.limits, self.budget)
+        else:
+            return
+        timed = next(iter(rule.times), None)
+        warnings = await find_funding_warnings(
+            self.account.chain, self.version, initiator, timed, limits, balance_wei, is_declared=True
+        )
+        self.plan.notes += [f"! {creator.workflow}: {warning}" for warning in warnings]
+
+    async def _spendable_wei(self, overview: ScheduleOverview) -> int:
+        """Return a schedule's ether, including the refunds that it would collect."""
+        vault = await FeeVault.find(self.account.chain)
+        return overview.balance_wei + (0 if vault is None else await vault.credit(None, overview.schedule))
+
+    async def _explain_missing_ether(self, timed: Schedule, existing: ScheduleOverview | None) -> str:
+        """Return why a schedule cannot pay the fee of its first start, with the remedy, or ""."""
+        if existing is None:
+            initiator, wei = self.account.address, int(self.budget.deposit)
+            remedy = (
+                "Raise `funding.schedules.deposit` before the schedule is created, or top it up afterwards"
+            )
+        else:
+            initiator, wei = existing.schedule, await self._spendable_wei(existing)
+            remedy = f"Run `hourglass schedule deposit {initiator} ETHER`"
+        fee_wei = await quote_ether_fee(self.account.chain, self.version, initiator, timed.payload)
+        if fee_wei <= wei:
+            return ""
+        return (
+            f"its fee is {ETHER.format_amount(fee_wei)} and its schedule has {ETHER.format_amount(wei)}. {remedy}, "
+            "and run this command again"
+        )
 
     async def _note_missing_tokens(self, existing: ScheduleOverview | None) -> bool:
         """Add a note and return True if a schedule lacks the fee's tokens. A declared deposit is only ether."""

@@ -145,7 +145,7 @@ class ScheduleCreator:
         """
         workflow = await self._latest_workflow()
         if self.has_default_limit:
-            fitted = replace(self, limits=await self._fit_limits(workflow, starts), has_default_limit=False)
+            fitted = replace(self, limits=await self.fit_limits(workflow, starts), has_default_limit=False)
             return await fitted.create(starts, again=again, renewal_deposit_wei=renewal_deposit_wei)
         await self._require_minimum_value_support(starts.events)
         await self.account.sender.finish_previous_run()
@@ -163,7 +163,7 @@ class ScheduleCreator:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
         return ScheduleCreation(tuple(created), renewal_wei)
 
-    async def _fit_limits(self, workflow: RegisteredWorkflow, starts: WorkflowStartRules) -> SpendingLimits:
+    async def fit_limits(self, workflow: RegisteredWorkflow, starts: WorkflowStartRules) -> SpendingLimits:
         """Raise the daily limit, up to the deposit, so that fees or a few alarms do not stop a schedule for the day."""
         chain, initiator = self.account.chain, self.account.address
         is_monitor = starts.times and any(map(alarm_plan_of, workflow.definition.phases))
@@ -305,15 +305,10 @@ class ScheduleCreator:
         if balance < total:
             detail = f"{payer} has {format_ether(balance)}, and the deposits are {format_ether(total)}."
             raise ConfigError(Reason.INSUFFICIENT_FUNDS, detail)
-        for plan in new:
+        # A declared schedule's warnings are part of its plan.
+        for plan in () if self.is_declared else new:
             await warn_about_funding(
-                self.account,
-                workflow,
-                payer,
-                plan.schedule,
-                self.limits,
-                self.deposit_wei,
-                is_declared=self.is_declared,
+                self.account, workflow, payer, plan.schedule, self.limits, self.deposit_wei
             )
 
     async def _authorize_starter(self, schedule: Address) -> None:

@@ -1,9 +1,9 @@
 """Warns if a schedule's deposit or spending limits are too low, before the user pays."""
 
 from collections.abc import Iterator
-from contextlib import suppress
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import format_gwei
@@ -26,16 +26,28 @@ async def warn_about_funding(
     schedule: Schedule | None,
     limits: SpendingLimits,
     deposit_wei: int,
-    *,
-    is_declared: bool = False,
 ) -> None:
     """Report a warning for each limit or deposit that is too low. `schedule` is None for an event-driven schedule."""
-    start_wei, gas_price_wei = await estimate_start(payer.chain, workflow, initiator, schedule, limits)
-    starts_per_day = expected_starts_per_day(workflow.definition, schedule)
-    for warning in funding_warnings(
-        starts_per_day, start_wei, gas_price_wei, limits, deposit_wei, is_declared
+    for warning in await find_funding_warnings(
+        payer.chain, workflow, initiator, schedule, limits, deposit_wei
     ):
         payer.progress.note(f"! {warning}")
+
+
+async def find_funding_warnings(
+    chain: EvmChain,
+    workflow: RegisteredWorkflow,
+    initiator: Address,
+    schedule: Schedule | None,
+    limits: SpendingLimits,
+    deposit_wei: int,
+    *,
+    is_declared: bool = False,
+) -> list[str]:
+    """Return the `funding_warnings` at the chain's current prices."""
+    start_wei, gas_price_wei = await estimate_start(chain, workflow, initiator, schedule, limits)
+    starts_per_day = expected_starts_per_day(workflow.definition, schedule)
+    return list(funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei, is_declared))
 
 
 def expected_starts_per_day(definition: WorkflowDefinition, schedule: Schedule | None) -> float:
@@ -51,16 +63,28 @@ async def estimate_start(
     limits: SpendingLimits,
 ) -> tuple[int, int]:
     """Return the wei that one start counts against the daily limit, and the current gas price."""
-    fees, vault, fee_wei = await chain.fees(), await FeeVault.find(chain), 0
+    fees = await chain.fees()
     gas_price_wei = fees.base_fee_wei + fees.priority_fee_wei
-    if vault is not None:
-        payload = b"" if schedule is None else schedule.payload
-        with suppress(RevertedError):  # a pricer may reject this account but accept the schedule
-            price = await vault.quote(
-                workflow.workflow_id, initiator, payload, len(workflow.definition.phases)
-            )
-            fee_wei = price.amount if price.token is None else 0
+    fee_wei = await quote_ether_fee(chain, workflow, initiator, b"" if schedule is None else schedule.payload)
     return START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei, gas_price_wei
+
+
+async def quote_ether_fee(
+    chain: EvmChain, workflow: RegisteredWorkflow, initiator: Address, payload: bytes
+) -> int:
+    """Return the wei of an execution's fee, or 0 if it is unknown or in a token. The version may be a planned one."""
+    if (vault := await FeeVault.find(chain)) is None:
+        return 0
+    try:
+        price = await vault.quote(workflow.workflow_id, initiator, payload, len(workflow.definition.phases))
+    except RevertedError:
+        return 0  # A pricer may reject this account but accept the schedule.
+    if price.token is not None:
+        return 0
+    # The vault cannot price the streams of a version that is not registered yet.
+    if await chain.workflow(workflow.workflow_id) is None and (meter := await StreamMeter.of_vault(vault)):
+        return price.amount + (await meter.rate(None)).deposit_for(workflow.definition)
+    return price.amount
 
 
 async def find_fee_token(chain: EvmChain) -> Address | None:

@@ -21,7 +21,10 @@ from hourglass.bls.signatures import SecretKey
 from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import Account, Call, CallContract, Receipt
 from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.fees.deployment import VaultDeployment
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
+from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.transactions.receipt_polling import TransactionMonitor
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
@@ -307,6 +310,49 @@ async def test_with_fees_in_a_token_a_safe_gets_its_batch_and_the_first_start_wa
     (batch,) = (await user.do(*author.write()))["batches"]
     assert functions(batch) == ["startNow"]
 
+    async with open_silent_payer(load_network(user.folder / "network.yaml")) as payer:
+        await payer.send(CallContract(token, coin.encode_call("mint", str(schedule.schedule), 900)))
+        (before,) = await payer.chain.view(coin, token, "balanceOf", str(safe.address))
+        known = set(user.folder.rglob("*.json"))
+        ran = await user.run("schedule", "delete", str(schedule.schedule), *user.options)
+        assert ran.exit_code == 0, ran.output
+        (file,) = set(user.folder.rglob("*.json")) - known
+        await safe.execute_file(str(file))
+        assert await payer.chain.view(coin, token, "balanceOf", str(safe.address)) == (before + 900,)
+
+
+async def test_a_plan_warns_about_a_schedule_that_cannot_pay_for_the_release(author: Author) -> None:
+    async def said() -> str:
+        shown = " ".join((await author.user.run(*author.write())).output.split())
+        assert author.sent == []
+        return shown
+
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        machine = payer.chain.state_machine
+        (verifier,) = await payer.chain.view(payer.chain.machine, machine, "verifier")
+        meter = load_contract("StreamMeter").encode_creation_code(machine, verifier)
+        vault = load_contract("StreamFeeVault").encode_creation_code(
+            machine, verifier, compute_create2_address(meter)
+        )
+        await payer.deploy("StreamMeter", meter)
+        await payer.deploy("StreamFeeVault", vault)
+        fees = VaultDeployment(machine, meter, vault)
+        await payer.send(fees.build_set_schedule_call(PRICES))
+        await payer.send(fees.build_set_rate_call(None, StreamRate(10**12, 0)))
+        await payer.send(fees.build_set_vault_call())
+    budget = {"deposit": "0.05 ether", "per_day": "0.2 ether"}
+    author.project = {"workflows": PROJECT["workflows"], "funding": {"schedules": budget}}
+    assert "not started, because its fee is 0.09652 ETH and its schedule has 0.05 ETH" in await said()
+    answer = await author.publish()
+    assert answer["started"] == []
+    await author.user.run("schedule", "deposit", answer["schedules"][0]["schedule"], "2")
+    assert len((await author.publish())["started"]) == 1
+    assert "may spend" not in await said()
+
+    # The replacement's start ignores the daily limit, but the schedule could never start the longer stream.
+    author.source, budget["per_day"] = SOURCE.replace('"1d2m"', '"3d"'), "0.25 ether"
+    assert "may spend 0.25 ETH a day, but a start costs about 0.2" in await said()
+
 
 async def test_a_rerun_neither_tops_up_nor_restarts_what_the_author_has_stopped(author: Author) -> None:
     answer = await author.publish()
@@ -434,6 +480,20 @@ async def test_the_author_is_warned_about_a_feed_that_would_get_no_values(author
     shown = await said()
     assert "No schedule of ticker has the payload 'BTC'" in shown
     assert "`hourglass policy allow-starter" in shown
+    assert shown.count("No gas deposit on chain") == 2
+
+    author.source = SOURCE.replace('or_older_than="1h"', 'or_older_than="10s"')
+    low_limits = (
+        {"deposit": "1 ether", "max_gas_price": "1 wei"},
+        {"deposit": "1 ether", "per_day": "1 wei"},
+    )
+    author.project["funding"] = {"gas_by_chain": dict(zip(CHAINS, low_limits, strict=True))}
+    shown = await said()
+    assert shown.count("only every 60 s, but `or_older_than` is 10 s") == 2
+    assert "chain 31337 pays nothing while gas costs" in shown
+    assert "about 0 of the 1,440 updates" in shown
+    assert "No gas deposit" not in shown
+    del author.project["funding"]
 
     addresses = list(feeds_of(await author.publish()).values())
     feed["replaces"] = addresses
