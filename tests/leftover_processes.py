@@ -1,7 +1,9 @@
-"""Processes that should have ended with others."""
+"""Waits for processes to end or to pause."""
 
 import os
+import signal
 import time
+from pathlib import Path
 
 from effort import PATIENCE
 
@@ -23,3 +25,19 @@ def is_there(pid: int) -> bool:
     except ProcessLookupError:
         return False
     return True
+
+
+def pause(pid: int) -> None:
+    """Send SIGSTOP, and wait until every thread has stopped. Until then, the process may still answer a request."""
+    os.kill(pid, signal.SIGSTOP)
+    deadline = time.monotonic() + PATIENCE_S
+    while not all(map(_is_stopped, Path(f"/proc/{pid}/task").glob("*/stat"))):
+        assert time.monotonic() < deadline, pid
+        time.sleep(0.001)
+
+
+def _is_stopped(stat: Path) -> bool:
+    try:
+        return stat.read_text().rpartition(") ")[2][0] in "TZ"
+    except (FileNotFoundError, ProcessLookupError):  # The thread has ended.
+        return True

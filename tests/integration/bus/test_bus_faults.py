@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from effort import PATIENCE
+from leftover_processes import pause
 from nats.aio.msg import Msg
 from structlog.testing import capture_logs
 
@@ -199,7 +200,7 @@ async def test_late_confirmation_is_not_reported_as_full(fault: str, tmp_path: P
         await bus.ensure_streams((WORK,), PATIENCE_S)
         assert server.process is not None
         if fault == "stalled server":
-            server.process.send_signal(signal.SIGSTOP)
+            pause(server.process.pid)
             resume = partial(server.process.send_signal, signal.SIGCONT)
         else:
             wire.flows.clear()
