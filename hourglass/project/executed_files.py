@@ -6,11 +6,17 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib.abc import Loader
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, ModuleType
 
-from hourglass.project.contract_addresses import ADDRESSES, CHAIN, LOCAL_CHAIN, requested_contracts
+from hourglass.project.contract_addresses import (
+    ADDRESSES,
+    CHAIN,
+    LOCAL_CHAIN,
+    project_folder,
+    requested_contracts,
+)
 from hourglass.workflow.authoring import Workflow
 
 
@@ -25,6 +31,17 @@ class _ExecutedModule:
     """
 
 
+class UncachedLoader(SourceFileLoader):
+    """Compiles a file without its `.pyc`, which misses an edit that keeps the size and the second of modification.
+
+    A command would otherwise register the earlier code's definition for the edited code's bundle.
+    """
+
+    def get_code(self, fullname: str) -> CodeType:
+        """Compile the source."""
+        return self.source_to_code(self.get_data(self.path), self.path)
+
+
 class ExecutedFiles:
     """A cache of modules by file path, and an import hook that serves imports from the cache.
 
@@ -35,6 +52,8 @@ class ExecutedFiles:
     def __init__(self) -> None:
         self.expires = True
         self._files: dict[Path, _ExecutedModule] = {}
+        self._project: Path | None = None
+        """The folder of the project that a command is loading."""
 
     @property
     def paths(self) -> list[Path]:
@@ -67,8 +86,13 @@ class ExecutedFiles:
         """
         if self not in sys.meta_path:
             sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
-        before = dict(sys.modules)
-        yield
+        before, outer = dict(sys.modules), self._project
+        if self.expires:
+            self._project = project_folder(Path.cwd() if path is None else path.parent)
+        try:
+            yield
+        finally:
+            self._project = outer
         for name, module in list(sys.modules.items()):
             if before.get(name) is module or not isinstance(module, ModuleType):
                 continue
@@ -86,14 +110,26 @@ class ExecutedFiles:
     def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
         """Find the cached module for an import, so that its file is not executed again.
 
+        While a command loads a project, the project's other files are compiled from source.
+
         Returns None if `target` is set, because `importlib.reload` must execute the file.
         """
         stem = name.rpartition(".")[2]
-        if target is not None or not any(file.stem == stem for file in self._files):
+        may_be_cached = any(file.stem == stem for file in self._files)
+        if target is not None or not (may_be_cached or self._project):
             return None
-        spec = PathFinder.find_spec(name, path)
-        module = self.get_cached_module(Path(spec.origin).resolve()) if spec and spec.origin else None
-        return None if module is None else ModuleSpec(name, _AliasLoader(module), origin=module.__file__)
+        if (spec := PathFinder.find_spec(name, path)) is None or spec.origin is None:
+            return None
+        if may_be_cached and (module := self.get_cached_module(Path(spec.origin).resolve())):
+            return ModuleSpec(name, _AliasLoader(module), origin=module.__file__)
+        if type(spec.loader) is SourceFileLoader and self._is_in_project(Path(spec.origin)):
+            spec.loader = UncachedLoader(name, spec.origin)
+        return spec
+
+    def _is_in_project(self, file: Path) -> bool:
+        """A project's folder may also contain a virtual environment, or Python itself."""
+        is_installed = "site-packages" in file.parts or file.is_relative_to(Path(os.__file__).parent)
+        return self._project is not None and file.is_relative_to(self._project) and not is_installed
 
 
 @dataclass(frozen=True)

@@ -17,7 +17,7 @@ from types import ModuleType
 
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.project.contract_addresses import PROJECT, project_folder, requested_contracts
-from hourglass.project.executed_files import ExecutedFiles
+from hourglass.project.executed_files import ExecutedFiles, UncachedLoader
 from hourglass.project.handler_sources import exception_text
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
@@ -197,8 +197,8 @@ def resolve_module_name(path: Path) -> tuple[str, str]:
 
 
 def _exec_module(path: Path, name: str, alias: str | None = None) -> ModuleType:
-    spec = importlib.util.spec_from_file_location(name, path)
-    if spec is None or spec.loader is None:
+    spec = importlib.util.spec_from_file_location(name, path, loader=UncachedLoader(name, str(path)))
+    if spec is None or spec.loader is None or path.suffix != ".py":
         raise ImportError(f"{path} is not a Python file")
     module = importlib.util.module_from_spec(spec)
     # Register the module, because dataclasses and pickle look up a class's module by name.

@@ -1,6 +1,8 @@
 """How commands find a workflow, and what they say of code that does not load."""
 
 import json
+import os
+import py_compile
 import subprocess
 import sys
 from pathlib import Path
@@ -8,11 +10,13 @@ from pathlib import Path
 import pytest
 
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 
 FOR_HANDLERS = """
 import sys
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_for_handlers
 print(load_for_handlers(sys.argv[1]).name)
 """
@@ -218,3 +222,19 @@ def test_connecting_to_a_local_network_does_not_execute_a_file_again(
     first = load_workflow(path)
     monkeypatch.setenv("HOURGLASS_PROJECT_CHAIN", "31337")
     assert load_workflow(path) is first
+
+
+@pytest.mark.parametrize("edited", ["workflow.py", "names_beside_it.py"])
+def test_an_edit_of_the_same_size_within_a_second_is_loaded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, edited: str
+) -> None:
+    monkeypatch.setattr(sys, "dont_write_bytecode", False)
+    path = module(tmp_path, 'from names_beside_it import NAME\nw = Workflow(NAME + "-old")\n')
+    (tmp_path / "names_beside_it.py").write_text('NAME = "old"\n')
+    file = tmp_path / edited
+    py_compile.compile(str(file), invalidation_mode=py_compile.PycInvalidationMode.TIMESTAMP)
+    before = file.stat()
+    file.write_text(file.read_text().replace("old", "new"))
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+    with fresh_imports(tmp_path, 31_337):
+        assert "new" in load_workflow(path).name
