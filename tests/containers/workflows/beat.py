@@ -7,7 +7,8 @@ from hourglass import Context, Workflow
 beat = Workflow("beat")
 
 
-@beat.immediate(operator_set=1, threshold="66.67%", timeout=120)
+# The timeout outlasts a bus outage and its backlog on a busy machine. The tests have their own time limits.
+@beat.immediate(operator_set=1, threshold="66.67%", timeout=600)
 async def pulse(ctx: Context) -> bytes:
     """Says what it was asked, after a while."""
     await asyncio.sleep(float(ctx.payload or 0))
