@@ -197,9 +197,12 @@ def resolve_module_name(path: Path) -> tuple[str, str]:
 
 
 def _exec_module(path: Path, name: str, alias: str | None = None) -> ModuleType:
-    spec = importlib.util.spec_from_file_location(name, path, loader=UncachedLoader(name, str(path)))
-    if spec is None or spec.loader is None or path.suffix != ".py":
+    spec = importlib.util.spec_from_file_location(name, path)
+    if spec is None or spec.loader is None:
         raise ImportError(f"{path} is not a Python file")
+    # The handler process needs the standard loader, through which `track_source_hashes` sees each file.
+    if executed_files.expires:
+        spec.loader = UncachedLoader(name, str(path))
     module = importlib.util.module_from_spec(spec)
     # Register the module, because dataclasses and pickle look up a class's module by name.
     sys.modules[name] = sys.modules[alias or name] = module
