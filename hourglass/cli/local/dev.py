@@ -382,12 +382,8 @@ def execute_command(spec: str, workflow: "Workflow") -> str:
 
     It has `--input` only if the workflow reads its payload, and `--no-wait` if a stream keeps the execution running.
     """
-    from hourglass.workflow.definition import is_stream_metadata
-    from hourglass.workflow.phases import PLANS
-
     command = f"hourglass workflow execute {quote(workflow.name)}"
-    phases = workflow.compile().phases
-    if any(PLANS[phase.phase_type].ticks and is_stream_metadata(phase.metadata) for phase in phases):
+    if any(phase.is_stream for phase in workflow.compile().phases):
         command += " --no-wait"
     if not reads_payload(workflow):
         return command

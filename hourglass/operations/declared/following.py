@@ -33,7 +33,8 @@ def describe_lower_threshold(feed: DeclaredFeed, phase: PhaseDefinition, subject
 def describe_late_updates(feed: DeclaredFeed, phase: PhaseDefinition) -> str:
     """Return a warning if a steady price would become stale between the aggregators' updates, or "".
 
-    It is no error, because readers may submit the values themselves. Raises ConfigError for an invalid `stale_after`.
+    This is only a warning, because readers can submit values themselves. Raises ConfigError if `stale_after` is
+    invalid.
     """
     if feed.config.stale_after is None or not phase.is_stream:
         return ""

@@ -9,9 +9,7 @@ from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
-from hourglass.operations.consumer_lookup import (
-    consumer_slots,
-)
+from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.declared.connected import describe_unreadable_chains, find_workflow_feeds
 from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner

@@ -97,7 +97,7 @@ def _warn_about_unknown_scales(
 
 
 def _find_warnings(payer: Payer, feed: DeclaredFeed, restored: WorkflowDefinition) -> Iterator[str]:
-    """Yield the reasons why a feed may not serve the release's values. An empty text is no reason."""
+    """Yield each check's warning that a feed may reject the release's values, or "" if the check passes."""
     phase = restored.phases[feed.phase]
     own = consumer_slots(restored, payer.chain.chain_id).get((feed.phase, feed.chain_id))
     if own is None or own.account != feed.address:
