@@ -15,9 +15,14 @@ def build_request(url: str, token: str) -> Request:
     return Request(url, headers={"Authorization": f"Bearer {token}"} if token else {})
 
 
-def fetch_phases(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
-    """Fetch an aggregator's records of an execution's phases. Return None if the aggregator does not respond."""
-    return fetch_records("phases", url, execution_id, token)
+def fetch_phases(
+    url: str, execution_id: ExecutionId, token: str, *, is_slow: bool = False
+) -> list[dict[str, Any]] | None:
+    """Fetch an aggregator's records of an execution's phases. Return None if the aggregator does not respond.
+
+    With `is_slow`, an aggregator that has accepted the connection may use the whole time limit to build its response.
+    """
+    return fetch_records("phases", url, execution_id, token, is_slow=is_slow)
 
 
 def fetch_approvals(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
@@ -59,15 +64,18 @@ def fetch_warnings(url: str) -> list[dict[str, Any]]:
     return warnings if isinstance(warnings, list) else []
 
 
-def fetch_records(kind: str, url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
+def fetch_records(
+    kind: str, url: str, execution_id: ExecutionId, token: str, *, is_slow: bool = False
+) -> list[dict[str, Any]] | None:
     """Return one section of an aggregator's records of the execution, or None if it does not respond."""
-    records = _get_json(f"{url}/executions/0x{execution_id.hex()}", token).get(kind)
+    records = _get_json(f"{url}/executions/0x{execution_id.hex()}", token, is_slow=is_slow).get(kind)
     return records if isinstance(records, list) else None
 
 
-def _get_json(url: str, token: str, any_status: bool = False) -> dict[str, Any]:
+def _get_json(url: str, token: str, any_status: bool = False, *, is_slow: bool = False) -> dict[str, Any]:
     try:
-        response = json.loads(fetch(build_request(url, token), API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status))
+        request = build_request(url, token)
+        response = json.loads(fetch(request, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status, is_slow=is_slow))
     except (OSError, ValueError, RecursionError):
         return {}  # no valid response
     return response if isinstance(response, dict) else {}

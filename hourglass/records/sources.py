@@ -4,6 +4,7 @@ import asyncio
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from hourglass.bus.port import StreamReader
@@ -44,6 +45,10 @@ def _ignore_bus_error(error: BusError) -> None:
     """The default bus error callback, which does nothing."""
 
 
+def _ignore_silence(url: str) -> None:
+    """The default callback for an aggregator that does not respond, which does nothing."""
+
+
 @dataclass(slots=True)
 class Sources:
     """The off-chain sources to query. Without any, verdicts rely on the chain alone."""
@@ -60,11 +65,28 @@ class Sources:
     bn254_end: ChainTime | None = None
     """The last timestamp at which the contract accepts BN254 signatures, or None if there is no cutoff."""
     on_bus_failure: Callable[[BusError], None] = _ignore_bus_error
+    on_silent_aggregator: Callable[[str], None] = _ignore_silence
+    """Called with an aggregator's URL whenever it fails to return an execution's records."""
 
     async def fetch_snapshots(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Fetch all aggregators' snapshots of the execution's phase attempts."""
-        queries = [asyncio.to_thread(fetch_phases, url, execution_id, self.token) for url in self.aggregators]
-        return [phase for phases in await asyncio.gather(*queries) for phase in phases or ()]
+        by_url = await self.fetch_snapshots_from(self.aggregators, execution_id)
+        return [phase for phases in by_url.values() for phase in phases]
+
+    async def fetch_snapshots_from(
+        self, urls: Sequence[str], execution_id: ExecutionId
+    ) -> dict[str, list[dict[str, Any]]]:
+        """Fetch snapshots from some of the aggregators. Return them by URL, for the aggregators that responded."""
+        # An aggregator is often overloaded when someone asks what is wrong, and it serves its phases before its API.
+        fetch = partial(fetch_phases, execution_id=execution_id, token=self.token, is_slow=True)
+        responses = await asyncio.gather(*(asyncio.to_thread(fetch, url) for url in urls))
+        by_url = {}
+        for url, phases in zip(urls, responses, strict=True):
+            if phases is None:
+                self.on_silent_aggregator(url)
+            else:
+                by_url[url] = phases
+        return by_url
 
     async def build_verdict(self, attempt: PhaseAttempt, is_latest: bool = True) -> Verdict:
         """Explain an attempt's state or outcome using all sources.

@@ -1,10 +1,8 @@
 """Reads the timeline of executions from the chain, the bus, aggregators and node logs."""
 
-import asyncio
 from collections.abc import Iterable, Sequence
 
 from hourglass.errors import BusError
-from hourglass.monitoring.status_client import fetch_phases
 from hourglass.records.bus import read_execution_messages
 from hourglass.records.event_log import EventLog
 from hourglass.records.sources import Sources
@@ -68,10 +66,9 @@ async def _read_aggregator_entries(
     entries: dict[TimelineEntry, None] = {}
     urls = sources.aggregators
     for execution_id in executions:
-        queries = [asyncio.to_thread(fetch_phases, url, execution_id, sources.token) for url in urls]
-        answers = dict(zip(urls, await asyncio.gather(*queries), strict=True))
+        answers = await sources.fetch_snapshots_from(urls, execution_id)
         # Stop querying an unreachable aggregator, because there may be thousands of executions.
-        urls = [url for url, phases in answers.items() if phases is not None]
-        for phases in filter(None, answers.values()):
+        urls = list(answers)
+        for phases in answers.values():
             entries.update(dict.fromkeys(snapshots_to_entries(execution_id, phases, sources.names)))
     return list(entries)

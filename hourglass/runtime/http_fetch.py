@@ -34,7 +34,9 @@ class HttpStatusError(OSError):
         self.status = status
 
 
-def fetch(request: Request, silence_s: float, most_s: float, any_status: bool = False) -> bytes:
+def fetch(
+    request: Request, silence_s: float, most_s: float, any_status: bool = False, *, is_slow: bool = False
+) -> bytes:
     """Send the request and return the response body.
 
     Args:
@@ -42,16 +44,18 @@ def fetch(request: Request, silence_s: float, most_s: float, any_status: bool = 
         silence_s: The timeout for connecting, and for each read.
         most_s: The timeout for the whole response.
         any_status: Return the body even if the status is not 2xx.
+        is_slow: The server computes the response before it sends any of it, so only `most_s` limits the reads.
 
     Raises:
         HttpStatusError: The status is not 2xx.
         OSError: The request failed or timed out, or the response is invalid or too large.
     """
     result: Future[bytes] = Future()
+    read_s = most_s if is_slow else silence_s
 
     def run() -> None:
         try:
-            result.set_result(asyncio.run(_fetch(request, silence_s, most_s, any_status)))
+            result.set_result(asyncio.run(_fetch(request, silence_s, read_s, most_s, any_status)))
         except BaseException as error:
             result.set_exception(error)
 
@@ -60,10 +64,10 @@ def fetch(request: Request, silence_s: float, most_s: float, any_status: bool = 
     return result.result()
 
 
-async def _fetch(request: Request, silence_s: float, most_s: float, any_status: bool) -> bytes:
+async def _fetch(request: Request, connect_s: float, read_s: float, most_s: float, any_status: bool) -> bytes:
     import aiohttp
 
-    timeout = aiohttp.ClientTimeout(total=most_s, sock_connect=silence_s, sock_read=silence_s)
+    timeout = aiohttp.ClientTimeout(total=most_s, sock_connect=connect_s, sock_read=read_s)
     content_type = {} if request.data is None else {"Content-Type": "application/json"}
     try:
         async with (

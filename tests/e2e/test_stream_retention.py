@@ -80,5 +80,5 @@ async def test_a_keyed_stream_stays_within_its_share_and_why_explains_its_stall(
                 run, "why", f"0x{stream.hex()}", "--network", str(network.network_file), cwd=tmp_path
             )
             text = " ".join(why.stdout.split())
-            assert "of the stake sends observations" in text
+            assert "of the stake sends observations" in text, text + why.stderr
             assert "operator-1" in text

@@ -3,12 +3,13 @@
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TypeVar
 
 from hourglass.bus.port import StreamReader
 from hourglass.chain.client import EvmChain
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.tables.operator_sets import read_bn254_cutoff
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskHash
@@ -45,6 +46,7 @@ async def open_records(
             [] if execution_id is None else read_logs(logs, [execution_id]),
             await read_bn254_cutoff(chain),
             _warn_bus_failure,
+            cache(_warn_silent_aggregator),  # Warn once for each aggregator.
         )
         yield (
             chain,
@@ -105,6 +107,13 @@ async def read_from_bus(
 
 def _warn_bus_failure(error: BusError, consequence: str = "") -> None:
     _warn(f"Could not finish reading from the bus: {error}", consequence)
+
+
+def _warn_silent_aggregator(url: str) -> None:
+    _warn(
+        f"The aggregator at {mask_url(url)} returned no records, so the output lacks what it knows.",
+        "Check that it is running and reachable, and that the network file sets `token_file` if it needs one.",
+    )
 
 
 def _warn(problem: str, consequence: str) -> None:

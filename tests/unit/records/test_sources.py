@@ -30,6 +30,7 @@ from web_server import listening
 from hourglass.chain.config import ChainConfig
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.errors import BusError
+from hourglass.monitoring import status_client
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
 from hourglass.records.bus_answers import BusMessages
@@ -92,6 +93,28 @@ async def test_an_aggregator_that_has_forgotten_hides_none_that_remembers() -> N
     async with listening(remembers()) as restarted, listening(remembers({"phase": 0})) as other:
         network = NetworkConfig(chain=CHAIN, aggregators=(restarted, other))
         assert await asyncio.to_thread(fetch_phase_reports, network, EXECUTION) == [{"phase": 0}]
+
+
+async def test_an_overloaded_aggregator_is_waited_for_and_a_failing_one_is_reported(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(status_client, "API_TIMEOUT_S", 1.0)
+
+    async def late(_: web.Request) -> web.Response:
+        await asyncio.sleep(1.2)
+        return web.json_response({"phases": [{"phase": 0}]})
+
+    async def refuse(_: web.Request) -> web.Response:
+        return web.Response(status=401)
+
+    async with (
+        listening(web.get("/{any:.*}", late)) as overloaded,
+        listening(web.get("/{any:.*}", refuse)) as guarded,
+    ):
+        silent = []
+        sources = Sources([overloaded, guarded], on_silent_aggregator=silent.append)
+        assert await sources.fetch_snapshots(EXECUTION) == [{"phase": 0}]
+    assert silent == [guarded]
 
 
 async def test_an_aggregator_that_is_behind_is_named_also_if_it_wants_a_token() -> None:
