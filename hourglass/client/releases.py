@@ -149,8 +149,9 @@ class ReleaseMethods(ABC):
     ) -> Rollout:
         """Register an earlier release's workflows and consumers as new versions, like `hourglass release rollback`.
 
-        The method needs no source and runs none of the release's code. Policies, schedules and executions switch as
-        with `publish`. A second call resumes the same rollback; to go further back, pass a digest.
+        The method needs no source and runs none of the release's code. Policies and executions switch as with
+        `publish`, and schedules stay as they are. A second call resumes the same rollback; to go further back, pass a
+        digest.
 
         Args:
             digest: The release's digest, or at least its first 8 hex digits. Defaults to the previous release.

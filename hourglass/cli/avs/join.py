@@ -207,8 +207,9 @@ def _show(output: Format, result: dict[str, Any]) -> None:
     print_wrapped(
         "→ Then run this command again."
         if waiting
-        else f"→ Start the agent with `hourglass agent run --config {result['settings']}`. It runs no release until "
-        "you accept it with `hourglass agent approve`."
+        else "→ Unless the agent is running, start it as a service or with "
+        f"`hourglass agent run --config {result['settings']}`. "
+        "It runs no release until you accept it with `hourglass agent approve`."
     )
 
 

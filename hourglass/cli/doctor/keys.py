@@ -21,7 +21,10 @@ from hourglass.settings.loading import referenced_files
 
 CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
 """The settings that hold the paths of this node's TLS certificates."""
-COLD_NOTE = ". No account key: nodes of release 0.6.0 or earlier do not count this node's observations."
+COLD_NOTE = (
+    ". The settings name no account key, as recommended. Other nodes need release 0.7.0 or later to count this node's "
+    "observations."
+)
 DAY_S = 86_400
 EXPIRY_WARNING_S = 14 * DAY_S
 """The check warns if a TLS certificate expires within this many seconds. Automatic renewal normally happens earlier."""

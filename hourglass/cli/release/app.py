@@ -207,9 +207,9 @@ async def rollback(
 ) -> None:
     """Return to an earlier release, by registering its workflows and consumers again as new versions.
 
-    Needs no source, and runs none of the release's code. Policies, schedules and executions switch as with
-    `release publish`. Repeating the command resumes the same rollback; to go further back, name a digest. Exits with 4
-    if a wait times out, and with 1 if the replacement of an execution cannot start.
+    Needs no source, and runs none of the release's code. Policies and executions switch as with `release publish`, and
+    schedules stay as they are. Repeating the command resumes the same rollback; to go further back, name a digest.
+    Exits with 4 if a wait times out, and with 1 if the replacement of an execution cannot start.
     """
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
     from hourglass.operations.releases.rollback import roll_back
