@@ -1,7 +1,7 @@
 """Reads the current state of operator sets from the certificate verifier, for checks before an execution."""
 
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TYPE_CHECKING, Any
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import ChainLog
@@ -74,7 +74,8 @@ async def read_earlier_tables(
 ) -> dict[ReferenceTimestamp, "AnyTable | None"]:
     """Return the tables before the latest that the verifier still accepts. One that cannot be rebuilt is None.
 
-    Only tables since the state machine's deployment are found. Raises ChainError.
+    Only tables since the state machine's deployment are found. Empty tables are left out, because nobody can sign under
+    them. Raises ChainError.
     """
     verifier, newest, is_ecdsa = await latest_table_info(chain, operator_set)
     if not newest:
@@ -88,12 +89,20 @@ async def read_earlier_tables(
         fields["referenceTimestamp"]
         for _, fields in events
         if OperatorSetId(*fields["operatorSet"]) == operator_set
+        and _count_operators(fields, is_ecdsa=is_ecdsa)
     ]
     return {
         timestamp: await _table_or_none(chain, operator_set, timestamp)
         for timestamp in timestamps
         if oldest <= timestamp < newest and not await root_is_disabled(chain, verifier, timestamp)
     }
+
+
+def _count_operators(table_updated: Mapping[str, Any], *, is_ecdsa: bool) -> int:
+    if is_ecdsa:
+        return len(table_updated["operatorInfos"])
+    _, count, *_ = table_updated["operatorSetInfo"]
+    return int(count)
 
 
 async def table_limits(chain: "EvmChain", operator_set: OperatorSetId) -> "OperatorSetState":

@@ -28,6 +28,9 @@ BASIS_POINTS = 10_000
 DEFAULT_THRESHOLD = 6_667
 """The threshold that is assumed for a set that no workflow or destination chain uses yet."""
 MORE_STAKE_ADVICE = "Admit more operators, or ask operators to allocate more stake."
+ARCHIVE_ADVICE = (
+    "Use an archive node for the chain that holds the stake, or check again once that table has expired."
+)
 ARBITER_ADVICE = (
     "Apply `slashing` with an `arbiter`, and give each phase a threshold and, if it observes, a tolerance. Let a later "
     "phase act on a stream only with `when=found(…)`."
@@ -193,7 +196,7 @@ class StakeChecks:
             for each in exposures
             if each.terms and not obstacle
         ]
-        tables, remark = ([None], "") if obstacle else await self._read_valid_tables()
+        tables, remark, has_unreadable = ([None], "", False) if obstacle else await self._read_valid_tables()
         threshold = (await self.thresholds())[0]
         least_wads = [min((wads.get(strategy, 0) for wads in rates), default=0) for strategy in strategies]
         stakes = dict(zip(members, rows, strict=True))
@@ -219,14 +222,17 @@ class StakeChecks:
                 )
                 if result.verdict is CheckStatus.PASSES:
                     result = warns(result.seen, advice=VERSION_ADVICE)
+            if has_unreadable and result.verdict is CheckStatus.PASSES:
+                result = unclear(result.seen, advice=ARCHIVE_ADVICE)
         if len(strategies) > 1:
             result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
         yield result
 
-    async def _read_valid_tables(self) -> tuple[list[AnyTable | None], str]:
-        """Return the tables under which a quorum can sign, and a sentence about the earlier ones, after a space.
+    async def _read_valid_tables(self) -> tuple[list[AnyTable | None], str, bool]:
+        """Return the tables under which a quorum can sign, a remark, and whether an earlier table was unreadable.
 
-        A running phase keeps its table, and a feed accepts any table that has not expired.
+        A running phase keeps its table, and a feed accepts any table that has not expired. The remark is about the
+        earlier tables, and starts with a space.
         """
         earlier = await read_earlier_tables(self.source, self.key, self._history.logs_since)
         least = min((use.min_stake for use in await self.uses()), default=0)
@@ -236,9 +242,9 @@ class StakeChecks:
         latest, remark = (await operator_set_state(self.source, self.key)).table, ""
         if latest and any(table.total_weights < latest.total_weights for table in usable):
             remark = " An earlier table with less stake counts until it expires."
-        if None in earlier.values():
+        if has_unreadable := None in earlier.values():
             remark += " An earlier table is still valid, but could not be read, and may cost less."
-        return [latest, *usable], remark
+        return [latest, *usable], remark, has_unreadable
 
     def _list_losses(
         self, table: AnyTable | None, stakes: Mapping[Address, Sequence[int]], wads: Sequence[int]

@@ -5,6 +5,7 @@ import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from avs_launch import Launch, join, start_launch
@@ -17,6 +18,7 @@ from hourglass.avs.deployment import MACHINE, TIMELOCK
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.codec import load_contract
 from hourglass.cli.app import app
+from hourglass.cli.avs import stake_checks
 from hourglass.cli.avs.files import load_avs
 from hourglass.cli.avs.stake_checks import (
     cheapest_quorum_loss,
@@ -59,7 +61,7 @@ def registration(required_stake: int) -> tuple[Any, ...]:
     return "registerWorkflow", "price", [("fetch", 0, 60, [], b"", 1, b"", required_stake, 6_667)], []
 
 
-async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
+async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch, monkeypatch: pytest.MonkeyPatch) -> None:
     first = await RealSafe.deploy(launch.source)
     safes = {31_337: first, 31_338: await RealSafe.deploy(launch.rehearsal.chains[1], first.owners)}
     safe, chain = str(first.address), launch.settings()["chain"]
@@ -77,6 +79,7 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
         await safes[batch["chain"]].execute_file(batch["file"])
     avs = Address.parse((await launch.apply())["avs"])
     assert_found(await check(launch), ("fails tables", "no table"), ("unknown concentration", "no table"))
+    assert await launch.rehearsal.transport_tables()
     for number in range(1, 5):
         await join(launch, f"operator-{number}", avs)
     await launch.rehearsal.transport_tables()
@@ -88,6 +91,11 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
 
     answer = await check(launch, "--value-at-risk", "133 ether", "--strict", code=0)
     assert (answer["grade"], problems(answer)) == ("A", [])
+    assert "could not be read" not in str(answer)  # The first table is empty, which is no risk.
+    with monkeypatch.context() as patched:
+        patched.setattr(stake_checks, "read_earlier_tables", AsyncMock(return_value={1: None}))
+        answer = await check(launch, "--value-at-risk", "133 ether", "--strict")
+    assert_found(answer, ("unknown value at risk", "could not be read"))
     answer = await check(launch, "--strict")
     assert (answer["grade"], [line[:21] for line in problems(answer)]) == ("B", ["unknown value at risk"])
     assert (await check(launch, "--check-timeout", "0", code=0))["grade"] == "C"
