@@ -40,6 +40,8 @@ class DevelopmentChain:
     rpc: RpcConnection
     block_s: float = field(default=0, init=False)
     """The block time in seconds. 0 means that each transaction is mined immediately."""
+    mode_changes: int = field(default=0, init=False)
+    """The number of calls of `set_automine`, by which `keep_mining` notices that other code has chosen a mode."""
 
     @classmethod
     @asynccontextmanager
@@ -95,6 +97,7 @@ class DevelopmentChain:
 
     async def set_automine(self, enabled: bool) -> None:
         """Set whether each transaction is mined at once."""
+        self.mode_changes += 1
         await self.request("evm_setAutomine", enabled)
 
     async def set_interval_mining(self, seconds: int) -> None:
@@ -200,22 +203,23 @@ async def keep_mining(chain: DevelopmentChain) -> None:
     while True:
         await asyncio.sleep(MINING_POLL_S)
         with suppress(ChainError):  # a test may have stopped the chain for a while
-            head = await _head_block_number(chain)
+            head, changes = await _head_block_number(chain), chain.mode_changes
             quiet = quiet + 1 if head == last else 0
-            if (head - last >= BATCH_THRESHOLD_BLOCKS or quiet >= MAX_IDLE_POLLS) and await chain.request(
-                "anvil_getAutomine"
-            ):
+            is_due = head - last >= BATCH_THRESHOLD_BLOCKS or quiet >= MAX_IDLE_POLLS
+            if is_due and await chain.request("anvil_getAutomine") and chain.mode_changes == changes:
                 await (chain.mine() if quiet else _mine_in_batches(chain))
                 head, quiet = await _head_block_number(chain), 0
             last = head
 
 
 async def _mine_in_batches(chain: DevelopmentChain) -> None:
+    changes, idle = chain.mode_changes + 1, 0
     await chain.set_automine(False)
-    idle = 0
     while idle < MAX_IDLE_BATCHES:
         await asyncio.sleep(BATCH_INTERVAL_S)
         waiting = await chain.request("txpool_status")
+        if chain.mode_changes != changes:
+            return
         if int(waiting["pending"], 16):
             await chain.mine()
             idle = 0

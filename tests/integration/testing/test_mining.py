@@ -65,6 +65,18 @@ async def test_a_chain_that_a_test_has_stopped_stays_stopped(anvil: Anvil) -> No
     assert await head(anvil) == before
 
 
+async def test_a_block_time_that_is_set_under_load_stays_in_effect(anvil: Anvil) -> None:
+    async with asyncio.timeout(30 * PATIENCE):
+        while await anvil.request("anvil_getAutomine"):
+            await pay(anvil)
+    await anvil.set_interval_mining(3_600)
+    await asyncio.sleep(0.5)  # A batch that had begun may still be mined.
+    paid = await pay(anvil)
+    await asyncio.sleep(2)
+    assert await anvil.request("eth_getTransactionReceipt", paid) is None
+    assert not await anvil.request("anvil_getAutomine")
+
+
 async def test_with_a_block_time_transactions_wait_for_the_next_block() -> None:
     async with Anvil.start() as anvil:
         await anvil.set_interval_mining(3_600)
