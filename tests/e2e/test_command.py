@@ -165,6 +165,13 @@ def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path
 
 
 @pytest.mark.slow
+def test_a_benchmark_prints_only_its_results(tmp_path: Path) -> None:
+    finished = hourglass("bench", "releases", "--operators", "1", "--count", "1", "-o", "json", cwd=tmp_path)
+    assert finished.returncode == 0, finished.stderr
+    assert json.loads(finished.stdout)[0]["figure"].startswith("publish")
+
+
+@pytest.mark.slow
 def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -> None:
     finished = hourglass("demo", cwd=tmp_path)
     assert finished.returncode == 0, finished.stdout + finished.stderr

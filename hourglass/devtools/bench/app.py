@@ -4,6 +4,7 @@ Each command imports its benchmark lazily, because together the benchmarks impor
 """
 
 import asyncio
+import logging
 from collections.abc import Coroutine
 from importlib import import_module
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.duration_options import duration_option, parse_seconds
+from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.signals import run_until_signal
@@ -449,6 +451,7 @@ def _run_benchmark(
     progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
     """Run a benchmark and return its rows. On a termination signal, shut down its networks before exiting."""
+    set_up_lazy_logs(logging.ERROR)  # Unconfigured, the logger would print debug lines among the results.
     rows: list[dict[str, Any]] = []
 
     async def work() -> None:
