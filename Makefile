@@ -26,7 +26,7 @@ demo: .setup/run .setup/chain ## Run a workflow on a local network of five opera
 dev: .setup/run .setup/chain ## Keep a local network running
 	@$(BIN)/hourglass dev
 
-test: ## Run the quick suite (within 15 minutes on two cores)
+test: ## Run the quick suite (15 to 30 minutes on two cores)
 	+@$(MAKE) --no-print-directory -j 4 ready
 	cd clients/typescript && npm test --silent
 	$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow and not containers and not soak" $(PYTEST)
@@ -78,7 +78,7 @@ bench: .setup/run .setup/chain ## Measure certificates, phases, deliveries and g
 	$(BIN)/hourglass bench sandbox
 	$(BIN)/hourglass bench releases
 
-soak: ## Run the checks that take too long for CI (one to two hours); SEEDS, SECONDS_TO_RUN and INPUTS extend it
+soak: ## Run the checks that take too long for CI (about 80 minutes on two cores); SEEDS, SECONDS_TO_RUN and INPUTS extend it
 	+@$(MAKE) --no-print-directory -j 4 ready
 	PYTHONPATH=tests $(BIN)/python -m soak
 
