@@ -67,6 +67,8 @@ class Sources:
     on_bus_failure: Callable[[BusError], None] = _ignore_bus_error
     on_silent_aggregator: Callable[[str], None] = _ignore_silence
     """Called with an aggregator's URL whenever it fails to return an execution's records."""
+    _silent: set[str] = field(default_factory=set, init=False)
+    """The aggregators whose latest query failed. They get the short timeout, so that a hung one delays only once."""
 
     async def fetch_snapshots(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Fetch all aggregators' snapshots of the execution's phase attempts."""
@@ -78,13 +80,16 @@ class Sources:
     ) -> dict[str, list[dict[str, Any]]]:
         """Fetch snapshots from some of the aggregators. Return them by URL, for the aggregators that responded."""
         # An aggregator is often overloaded when someone asks what is wrong, and it serves its phases before its API.
-        fetch = partial(fetch_phases, execution_id=execution_id, token=self.token, is_slow=True)
-        responses = await asyncio.gather(*(asyncio.to_thread(fetch, url) for url in urls))
+        fetch = partial(fetch_phases, execution_id=execution_id, token=self.token)
+        queries = [asyncio.to_thread(fetch, url, is_slow=url not in self._silent) for url in urls]
+        responses = await asyncio.gather(*queries)
         by_url = {}
         for url, phases in zip(urls, responses, strict=True):
             if phases is None:
+                self._silent.add(url)
                 self.on_silent_aggregator(url)
             else:
+                self._silent.discard(url)
                 by_url[url] = phases
         return by_url
 

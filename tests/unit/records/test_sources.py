@@ -117,6 +117,20 @@ async def test_an_overloaded_aggregator_is_waited_for_and_a_failing_one_is_repor
     assert silent == [guarded]
 
 
+async def test_a_hung_aggregator_gets_the_long_wait_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    responses, long_waits = iter((None, None, [], [])), []
+
+    def fetch_phases(*_: Any, is_slow: bool, **__: Any) -> list[Any] | None:
+        long_waits.append(is_slow)
+        return next(responses)
+
+    monkeypatch.setattr("hourglass.records.sources.fetch_phases", fetch_phases)
+    sources = Sources(["http://127.0.0.1:1"])
+    for _ in range(4):
+        await sources.fetch_snapshots(EXECUTION)
+    assert long_waits == [True, False, False, True]
+
+
 async def test_an_aggregator_that_is_behind_is_named_also_if_it_wants_a_token() -> None:
     async def answer(request: web.Request) -> web.Response:
         if request.headers.get("Authorization") != "Bearer let me in":
