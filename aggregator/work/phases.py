@@ -444,6 +444,7 @@ class PhaseWork(Work[OpenAttempt]):
             driver.put(response)
         elif closed_driver is not None:
             # The driver has stopped, so update the session directly. It still records late and outvoted operators.
+            closed_driver.spans.record_response(response.message, traceparent)
             closed_driver.answers.record(response, self.now)
             try:
                 closed_driver.session.receive(response, self.now)

@@ -65,6 +65,28 @@ async def test_an_execution_is_one_trace_from_its_events_to_its_receipts() -> No
         } == {0, 1}
 
 
+async def test_a_response_that_arrives_after_the_phase_has_closed_is_in_the_trace() -> None:
+    workflow, closed = Workflow("late"), asyncio.Event()
+
+    @workflow.immediate(operator_set=1, threshold="66.67%", timeout=60)
+    async def only(ctx: Context) -> str:
+        if ctx.operator == network.operators[1]:
+            await closed.wait()
+        return "done"
+
+    async with collecting() as collector:
+        async with memory_network(workflow, weights=(9, 1), collector=collector.url) as network:
+            await network.result(await network.execute(), only)
+            await collector.until("phase 0")
+            closed.set()
+            async with asyncio.timeout(20 * PATIENCE):
+                while len(collector.named("hear Attestation")) < 2:
+                    await asyncio.sleep(0.01)
+        heard = [one.attributes["hourglass.operator"] for one in collector.named("hear Attestation")]
+        assert heard == [str(one) for one in network.operators]
+        assert collector.orphans() == []
+
+
 async def test_traces_contain_neither_payload_nor_result() -> None:
     async with collecting() as collector:
         async with memory_network(PRICE, collector=collector.url) as network:
