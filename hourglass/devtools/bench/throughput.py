@@ -26,6 +26,7 @@ from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.http import Rpc, open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection
+from hourglass.chain.loop_time import loop_time
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.errors import ChainError
 from hourglass.project.workflow_files import load_workflow
@@ -70,7 +71,7 @@ interval would reduce the concurrency.
 """
 SAMPLE_FILE_POLL_S = 0.01
 PAIRING_EVERY_S = 0.5
-TIMEOUT_S = 900.0
+STALL_TIMEOUT_S = 120.0
 RPC_TIMEOUT_S = 60.0
 GAS = hex(10_000_000)
 NETWORK_SCRIPT = Path(__file__).with_name("started_network.py")
@@ -113,6 +114,9 @@ class Network:
     """CPU time in milliseconds, by process role."""
     activity_samples: Counter[tuple[str, str]] = field(default_factory=Counter)
     """Stack sample counts, by node role and activity category."""
+    _completed: set[str] = field(default_factory=set)
+    """The executions of all rounds, because one round's first log query returns the previous round's last block."""
+    _log_block: str = "0x0"
 
     async def measure_round(self, executions: int, at_once: int) -> None:
         """Run one round of executions and add its elapsed time, CPU time and stack samples to the totals."""
@@ -137,26 +141,38 @@ class Network:
 
     async def run_executions(self, executions: int, at_once: int) -> None:
         """Run `executions` executions, at most `at_once` concurrently, and wait until all have ended."""
-        ended: set[str] = set()
-        block, begun = await self.rpc.request("eth_blockNumber"), 0
-        async with asyncio.timeout(TIMEOUT_S):
-            while len(ended) < executions:
-                while begun < min(executions, len(ended) + at_once):
-                    await send(
-                        self.rpc, self.started, ExecuteWorkflow(WorkflowId(self.workflow), b"%d" % begun)
-                    )
-                    begun += 1
-                await asyncio.sleep(POLL_S)
-                log_filter = {
-                    "address": self.started["state_machine"],
-                    "fromBlock": block,
-                    "topics": [END_EVENT_TOPICS],
-                }
-                for log in await self.rpc.request("eth_getLogs", log_filter):
-                    if log["topics"][0] != END_EVENT_TOPICS[0]:
-                        raise ChainError(Reason.TRANSACTION_FAILED, "A benchmark execution failed.")
-                    ended.add(log["topics"][1])
-                    block = log["blockNumber"]
+        # Left to choose nonces while it mines, anvil can accept a transaction and then drop it.
+        nonce = int(await self.rpc.request("eth_getTransactionCount", self.started["account"], "pending"), 16)
+        begun, ended, progress_at = 0, 0, loop_time()
+        while ended < executions:
+            while begun < min(executions, ended + at_once):
+                call = ExecuteWorkflow(WorkflowId(self.workflow), b"%d" % begun)
+                await send(self.rpc, self.started, call, nonce + begun)
+                begun += 1
+            await asyncio.sleep(POLL_S)
+            if newly_ended := await self._count_newly_completed():
+                ended, progress_at = ended + newly_ended, loop_time()
+            elif loop_time() > progress_at + STALL_TIMEOUT_S:
+                detail = (
+                    f"{ended} of {begun} executions of {self.name} have ended, and no other for "
+                    f"{STALL_TIMEOUT_S:.0f} s. Run the benchmark again on an idle machine."
+                )
+                raise ChainError(Reason.TRANSACTION_FAILED, detail)
+
+    async def _count_newly_completed(self) -> int:
+        """Count the executions that no earlier call has counted. Raises ChainError if one has failed."""
+        log_filter = {
+            "address": self.started["state_machine"],
+            "fromBlock": self._log_block,
+            "topics": [END_EVENT_TOPICS],
+        }
+        known = len(self._completed)
+        for log in await self.rpc.request("eth_getLogs", log_filter):
+            if log["topics"][0] != END_EVENT_TOPICS[0]:
+                raise ChainError(Reason.TRANSACTION_FAILED, "A benchmark execution failed.")
+            self._completed.add(log["topics"][1])
+            self._log_block = log["blockNumber"]
+        return len(self._completed) - known
 
     async def _collect_stack_samples(self) -> Counter[tuple[str, str]]:
         seen: Counter[tuple[str, str]] = Counter()
@@ -255,13 +271,13 @@ async def _register(rpc: Rpc, started: Mapping[str, Any], spec: str) -> bytes:
     return bytes.fromhex(workflow[2:])
 
 
-async def send(rpc: RpcConnection, started: Mapping[str, Any], call: Call) -> str:
+async def send(rpc: RpcConnection, started: Mapping[str, Any], call: Call, nonce: int | None = None) -> str:
     """Send a call from the development chain's unlocked account and return the transaction hash."""
     data = "0x" + encode_calldata(MACHINE, call).hex()
-    sent: str = await rpc.request(
-        "eth_sendTransaction",
-        {"from": started["account"], "to": started["state_machine"], "gas": GAS, "data": data},
-    )
+    transaction = {"from": started["account"], "to": started["state_machine"], "gas": GAS, "data": data}
+    if nonce is not None:
+        transaction["nonce"] = hex(nonce)
+    sent: str = await rpc.request("eth_sendTransaction", transaction)
     return sent
 
 

@@ -36,7 +36,7 @@ def _sample_stacks(_number: int, frame: FrameType | None) -> None:
         others = (
             thread_frame
             for thread_frame in sys._current_frames().values()
-            if thread_frame.f_code.co_name not in (*IDLE_FUNCTIONS, "_sample")
+            if thread_frame.f_code.co_name not in (*IDLE_FUNCTIONS, _sample_stacks.__name__)
         )
         frame = next(others, frame)
     _stacks[_format_stack(frame)] += 1
