@@ -159,11 +159,14 @@ class EvmChain:
     async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
         """Return a transaction's receipt, or None if the transaction is not mined yet.
 
-        A revert clears the cached gas estimates, so that later calls are simulated again.
+        A receipt wakes the watchers that have not seen its block. A revert clears the cached gas estimates, so that
+        later calls are simulated again.
         """
         receipt = await self._submission.receipt(tx_hash)
-        if receipt is not None and (receipt.reverted or not receipt.succeeded):
-            self._estimates.cache.clear()
+        if receipt is not None:
+            self.head_notifier.record_receipt(receipt.block)
+            if receipt.reverted or not receipt.succeeded:
+                self._estimates.cache.clear()
         return receipt
 
     def for_state_machine(self, state_machine: Address) -> "EvmChain":

@@ -1,4 +1,4 @@
-"""Wakes chain watchers on each new block, if an endpoint supports `newHeads` subscriptions.
+"""Wakes chain watchers when a `newHeads` subscription or the receipt of an own transaction reveals a new block.
 
 A notification only wakes the watcher, which then reads the chain from the active endpoint. A missed, repeated or false
 notification therefore costs only time or a request.
@@ -6,7 +6,7 @@ notification therefore costs only time or a request.
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from itertools import cycle
 
@@ -44,7 +44,10 @@ class HeadNotifier:
     """The last announced block; None without a subscription."""
     _notified_at: float = 0.0
     _behind_since: float | None = None
-    _wake_event: asyncio.Event = field(default_factory=asyncio.Event)
+    _receipt_block: BlockNumber | None = None
+    """The block of the latest receipt, until a watcher has polled for it."""
+    _waiting: dict[asyncio.Event, BlockNumber] = field(default_factory=dict)
+    """The event that wakes each waiting watcher, and the latest block that the watcher has seen."""
     _listening: asyncio.Task[None] | None = None
     _timeout: asyncio.Timeout | None = None
 
@@ -60,7 +63,8 @@ class HeadNotifier:
             self._listening = asyncio.create_task(self._listen())
         now = loop_time()
         self._renew_if_stalled(seen, now)
-        if self.count != count:
+        receipt_block, self._receipt_block = self._receipt_block, None
+        if self.count != count or (receipt_block is not None and receipt_block > seen):
             return
         if self.newest is None or self.newest < seen:
             # Align poll times, so that watchers share one request.
@@ -69,13 +73,26 @@ class HeadNotifier:
             until = now + max(FALLBACK_POLL_S, poll_interval_s)
         else:
             until = now + min(poll_interval_s, max(MIN_REPOLL_DELAY_S, now - self._notified_at))
-        if not self.subscriptions:
-            await _sleep_until(until)
-            return
-        wake_event = self._wake_event
-        with suppress(TimeoutError):
-            async with asyncio.timeout_at(until):
-                await wake_event.wait()
+        woken = asyncio.Event()
+        timer = asyncio.get_running_loop().call_at(until, woken.set)
+        self._waiting[woken] = seen
+        try:
+            await woken.wait()
+        finally:
+            timer.cancel()
+            del self._waiting[woken]
+
+    def record_receipt(self, block: BlockNumber) -> None:
+        """Make the watchers that have not seen a receipt's block poll now, instead of at their next interval.
+
+        An own transaction usually starts the next phase. Each receipt costs a watcher at most one poll, even if the
+        endpoint does not have the block yet.
+        """
+        behind = [woken for woken, seen in self._waiting.items() if seen < block]
+        for woken in behind:
+            woken.set()
+        if not behind:
+            self._receipt_block = block
 
     async def close(self) -> None:
         """Cancel the subscription to new blocks."""
@@ -122,16 +139,5 @@ class HeadNotifier:
     def _notify(self, newest: BlockNumber | None) -> None:
         self.newest, self._notified_at = newest, loop_time()
         self.count += 1
-        self._wake_event.set()
-        self._wake_event = asyncio.Event()
-
-
-async def _sleep_until(time: float) -> None:
-    """Sleep until the given event loop time. Unlike `asyncio.sleep`, this wakes all watchers at the same moment."""
-    loop = asyncio.get_running_loop()
-    woken = asyncio.Event()
-    timer = loop.call_at(time, woken.set)
-    try:
-        await woken.wait()
-    finally:
-        timer.cancel()
+        for woken in self._waiting:
+            woken.set()

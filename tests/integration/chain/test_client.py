@@ -554,6 +554,22 @@ async def test_what_other_contracts_log_in_our_transaction_keeps_nobody_from_its
     assert (receipt.succeeded, receipt.events) == (True, ())
 
 
+async def test_a_receipt_wakes_a_watcher_that_has_not_seen_its_block() -> None:
+    place = {"blockNumber": "0x2", "blockHash": "0x01", "transactionHash": "0x02"}
+
+    async def answer(_request: dict[str, Any]) -> bytes:
+        return result({**place, "status": "0x1", "gasUsed": "0x5208", "logs": []})
+
+    async with connected(answer) as chain:
+        behind, current = (
+            asyncio.create_task(chain.head_notifier.wait(0, BlockNumber(seen), 1e9)) for seen in (1, 2)
+        )
+        await chain.receipt(TxHash(b"\x02"))
+        done, _ = await asyncio.wait((behind, current), timeout=10, return_when=asyncio.FIRST_COMPLETED)
+        current.cancel()
+    assert done == {behind}
+
+
 @pytest.mark.parametrize("field", ["number", "timestamp"])
 async def test_a_block_beyond_all_numbers_and_times_is_no_block(field: str) -> None:
     """Whoever follows the chain reckons with both, and not every integer can be divided."""

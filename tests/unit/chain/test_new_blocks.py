@@ -2,8 +2,10 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
+
+import pytest
 
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.port import Block
@@ -135,3 +137,42 @@ def test_a_subscription_that_falls_silent_is_made_again() -> None:
     assert chain.subscribed == 2
     assert max(delays) < 30 + 1, "the safety net's"
     assert max(delays[100:]) < 0.01
+
+
+def polled_with_receipts(receipts: dict[float, int], head_takes_s: float = 0.0) -> list[float]:
+    """The times of a watcher's polls in 29 s, at an interval of 10 s. `receipts` maps a time to a receipt's block."""
+
+    class SlowChain(Chain):
+        async def head(self) -> Block:
+            block = await super().head()
+            await asyncio.sleep(head_takes_s)
+            return block
+
+    async def main() -> list[float]:
+        chain, heads = SlowChain(), HeadNotifier()
+        for at, block in receipts.items():
+            asyncio.get_running_loop().call_at(at, heads.record_receipt, BlockNumber(block))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(29), aclosing(watch(chain, BlockNumber(0), 10.0, 0, heads)) as seen:
+                async for _ in seen:
+                    pass
+        return [round(at, 1) for at in chain.asked_at]
+
+    return run_simulated(main, 0)
+
+
+@pytest.mark.parametrize(
+    ("receipts", "polls"),
+    [
+        pytest.param({}, [0, 10, 20], id="no receipt"),
+        pytest.param({13: 1}, [0, 10, 13, 20], id="a new block"),
+        pytest.param({13: 1, 14: 1, 15: 0}, [0, 10, 13, 20], id="blocks that are known by then"),
+        pytest.param({5: 2**60, 13: 1}, [0, 5, 10, 13, 20], id="a block that the endpoint never has"),
+    ],
+)
+def test_a_receipt_from_an_unseen_block_causes_one_early_poll(receipts, polls) -> None:
+    assert polled_with_receipts(receipts) == polls
+
+
+def test_a_receipt_that_arrives_during_a_poll_is_not_lost() -> None:
+    assert polled_with_receipts({12.5: 1}, head_takes_s=3) == [0, 10, 13, 20]
