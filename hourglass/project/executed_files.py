@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from itertools import takewhile
 from pathlib import Path
 from types import CodeType, ModuleType
 
@@ -88,7 +89,10 @@ class ExecutedFiles:
             sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
         before, outer = dict(sys.modules), self._project
         if self.expires:
-            self._project = project_folder(Path.cwd() if path is None else path.parent)
+            folder = project_folder(Path.cwd() if path is None else path.parent)
+            # Without `hourglass.yaml`, the folder can be a subpackage, whose parents belong to the project too.
+            packages = takewhile(lambda parent: (parent / "__init__.py").is_file(), folder.parents)
+            self._project = (folder, *packages)[-1]
         try:
             yield
         finally:
@@ -122,8 +126,12 @@ class ExecutedFiles:
             return None
         if may_be_cached and (module := self.get_cached_module(Path(spec.origin).resolve())):
             return ModuleSpec(name, _AliasLoader(module), origin=module.__file__)
-        if type(spec.loader) is SourceFileLoader and self._is_in_project(Path(spec.origin)):
-            spec.loader = UncachedLoader(name, spec.origin)
+        return self.from_source(spec)
+
+    def from_source(self, spec: ModuleSpec | None) -> ModuleSpec | None:
+        """Make a module bypass its `.pyc`, if it belongs to the project that a command is loading."""
+        if spec and type(spec.loader) is SourceFileLoader and self._is_in_project(Path(spec.loader.path)):
+            spec.loader = UncachedLoader(spec.name, spec.loader.path)
         return spec
 
     def _is_in_project(self, file: Path) -> bool:

@@ -235,7 +235,9 @@ def _prefer_project_modules(folders: list[str], package: str) -> Iterator[None]:
     class Finder:
         @staticmethod
         def find_spec(name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-            return PathFinder.find_spec(name, folders) if name in shadowing_names else None
+            if name not in shadowing_names:
+                return None
+            return executed_files.from_source(PathFinder.find_spec(name, folders))
 
     def pop_shadowed_modules() -> dict[str, ModuleType]:
         return {

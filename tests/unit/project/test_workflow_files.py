@@ -231,10 +231,32 @@ def test_an_edit_of_the_same_size_within_a_second_is_loaded(
     monkeypatch.setattr(sys, "dont_write_bytecode", False)
     path = module(tmp_path, 'from names_beside_it import NAME\nw = Workflow(NAME + "-old")\n')
     (tmp_path / "names_beside_it.py").write_text('NAME = "old"\n')
-    file = tmp_path / edited
+    edit_behind_the_bytecode(tmp_path / edited)
+    with fresh_imports(tmp_path, 31_337):
+        assert "new" in load_workflow(path).name
+
+
+@pytest.mark.parametrize(
+    ("edited", "imported"),
+    [("desk/__init__.py", ".."), ("desk/names.py", "..names"), ("messages.py", "messages")],
+)
+def test_such_an_edit_is_loaded_in_packages_and_in_modules_named_like_ours(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, edited: str, imported: str
+) -> None:
+    monkeypatch.setattr(sys, "dont_write_bytecode", False)
+    folder = tmp_path / "desk/sub" if imported.startswith(".") else tmp_path
+    folder.mkdir(parents=True, exist_ok=True)
+    if folder != tmp_path:
+        (folder / "__init__.py").touch()
+        (folder.parent / "__init__.py").touch()
+    path = module(folder, f"from {imported} import NAME\nw = Workflow(NAME)\n")
+    (tmp_path / edited).write_text('NAME = "old"\n')
+    edit_behind_the_bytecode(tmp_path / edited)
+    assert load_workflow(path).name == "new"
+
+
+def edit_behind_the_bytecode(file: Path) -> None:
     py_compile.compile(str(file), invalidation_mode=py_compile.PycInvalidationMode.TIMESTAMP)
     before = file.stat()
     file.write_text(file.read_text().replace("old", "new"))
     os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
-    with fresh_imports(tmp_path, 31_337):
-        assert "new" in load_workflow(path).name
