@@ -49,7 +49,9 @@ ACTIVE_WINDOW_S = 60
 quickly.
 """
 MIN_POLL_GAP_S = 0.4
-"""Minimum seconds between reads on a fast chain. Blocks announced in between are read together."""
+"""Minimum seconds between reads on a fast chain. Blocks that are announced or hold a receipt in between are read
+together.
+"""
 
 log = Logger()
 
@@ -192,9 +194,9 @@ class _Watcher(Generic[E]):
         if self.heads is None:
             await asyncio.sleep(poll_interval_s if poll_at is None else poll_at - now)
             return
-        if self.followed.is_fast_chain and self.heads.newest is not None:
-            await asyncio.sleep(self.polled_at + min(MIN_POLL_GAP_S, poll_interval_s) - now)
         await self.heads.wait(self.announced_before, self.seen, poll_interval_s, poll_at)
+        if self.followed.is_fast_chain:
+            await asyncio.sleep(self.polled_at + min(MIN_POLL_GAP_S, poll_interval_s) - loop_time())
 
     async def advance(self) -> tuple[E | Reorged | HeadAdvanced, ...]:
         """Take one step toward the head and return its events. No events are lost if ChainError is raised."""

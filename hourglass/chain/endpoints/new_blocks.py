@@ -45,7 +45,7 @@ class HeadNotifier:
     _notified_at: float = 0.0
     _behind_since: float | None = None
     _receipt_block: BlockNumber | None = None
-    """The block of the latest receipt, until a watcher has polled for it."""
+    """The highest block of a receipt, until a watcher has polled for it."""
     _waiting: dict[asyncio.Event, BlockNumber] = field(default_factory=dict)
     """The event that wakes each waiting watcher, and the latest block that the watcher has seen."""
     _listening: asyncio.Task[None] | None = None
@@ -92,7 +92,7 @@ class HeadNotifier:
         for woken in behind:
             woken.set()
         if not behind:
-            self._receipt_block = block
+            self._receipt_block = max(block, self._receipt_block or block)
 
     async def close(self) -> None:
         """Cancel the subscription to new blocks."""
@@ -109,7 +109,8 @@ class HeadNotifier:
             self._behind_since = None
         elif self._behind_since is None:
             self._behind_since = now
-        elif now - self._behind_since > STALL_TIMEOUT_S and self._timeout is not None:
+        # A timeout that has expired cannot be rescheduled, and closing the connection can take seconds.
+        elif now - self._behind_since > STALL_TIMEOUT_S and self._timeout and not self._timeout.expired():
             self._timeout.reschedule(now)
 
     async def _listen(self) -> None:

@@ -176,3 +176,22 @@ def test_a_receipt_from_an_unseen_block_causes_one_early_poll(receipts, polls) -
 
 def test_a_receipt_that_arrives_during_a_poll_is_not_lost() -> None:
     assert polled_with_receipts({12.5: 1}, head_takes_s=3) == [0, 10, 13, 20]
+
+
+def test_an_older_receipt_does_not_hide_a_newer_one() -> None:
+    assert polled_with_receipts({12.5: 1, 12.6: 0}, head_takes_s=3) == [0, 10, 13, 20]
+
+
+def test_a_stalled_subscription_may_take_long_to_close() -> None:
+    class SlowToClose(Chain):
+        async def announce(self) -> AsyncGenerator[BlockNumber, None]:
+            self.subscribed += 1
+            try:
+                yield BlockNumber(0)
+                await asyncio.sleep(HOUR_S)
+            finally:
+                await asyncio.sleep(3 * BLOCK_S)
+
+    chain = SlowToClose()
+    assert len(followed(chain)) > HOUR_S / BLOCK_S / 2
+    assert chain.subscribed > 1

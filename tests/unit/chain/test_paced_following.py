@@ -13,7 +13,7 @@ import pytest
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.poll_schedule import PollSchedule
-from hourglass.chain.watcher import IDLE_HASH_CHECK_S, HeadAdvanced, Reorged, watch
+from hourglass.chain.watcher import IDLE_HASH_CHECK_S, MIN_POLL_GAP_S, HeadAdvanced, Reorged, watch
 from hourglass.devtools.bench.rpc import FAST, STEADY, UNEVEN, BlockTiming, event_delays
 from hourglass.testing.paced_chain import PacedChain, PacedEvent
 from hourglass.testing.virtual_time import run_simulated
@@ -116,6 +116,18 @@ def test_reorg_that_removes_an_event_is_noticed_on_an_idle_fast_chain(at_s: int,
 def test_logs_that_are_indexed_late_are_delivered_on_a_fast_chain(late_s: int) -> None:
     chain = FAST.chain(has_event=lambda number, _: number == 200 and loop_time() > 40 + late_s)
     assert [event.block for event in follow(chain, 300).events] == [200]
+
+
+def test_receipts_from_every_block_of_a_fast_chain_are_read_together() -> None:
+    chain, heads = PacedChain(0.2), HeadNotifier()
+
+    async def receive_receipts() -> None:
+        while loop_time() < 200:
+            await asyncio.sleep(chain.block_s)
+            heads.record_receipt(BlockNumber(chain.head_number))
+
+    follow(chain, 200, receive_receipts, heads=heads)
+    assert 200 / 0.7 < chain.requests["head"] < 1.1 * 200 / MIN_POLL_GAP_S
 
 
 def test_announced_blocks_of_a_fast_chain_are_read_together() -> None:
