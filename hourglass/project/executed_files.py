@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from itertools import takewhile
 from pathlib import Path
 from types import CodeType, ModuleType
 
@@ -53,8 +52,8 @@ class ExecutedFiles:
     def __init__(self) -> None:
         self.expires = True
         self._files: dict[Path, _ExecutedModule] = {}
-        self._project: Path | None = None
-        """The folder of the project that a command is loading."""
+        self._project: tuple[Path, ...] = ()
+        """The folders of the project that a command is loading."""
 
     @property
     def paths(self) -> list[Path]:
@@ -81,18 +80,16 @@ class ExecutedFiles:
             self._files = files
 
     @contextmanager
-    def record_modules(self, path: Path | None = None) -> Iterator[None]:
+    def record_modules(self, path: Path | None = None, import_roots: Sequence[str] = ()) -> Iterator[None]:
         """Cache the modules that are imported inside the `with` block. Only modules that contain a workflow, and the
-        module at `path`, are cached.
+        module at `path`, are cached. The files under `import_roots` count as the project's.
         """
         if self not in sys.meta_path:
             sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
         before, outer = dict(sys.modules), self._project
         if self.expires:
             folder = project_folder(Path.cwd() if path is None else path.parent)
-            # Without `hourglass.yaml`, the folder can be a subpackage, whose parents belong to the project too.
-            packages = takewhile(lambda parent: (parent / "__init__.py").is_file(), folder.parents)
-            self._project = (folder, *packages)[-1]
+            self._project = (folder, *map(Path, import_roots))
         try:
             yield
         finally:
@@ -137,7 +134,7 @@ class ExecutedFiles:
     def _is_in_project(self, file: Path) -> bool:
         """A project's folder may also contain a virtual environment, or Python itself."""
         is_installed = "site-packages" in file.parts or file.is_relative_to(Path(os.__file__).parent)
-        return self._project is not None and file.is_relative_to(self._project) and not is_installed
+        return not is_installed and any(map(file.is_relative_to, self._project))
 
 
 @dataclass(frozen=True)

@@ -157,7 +157,7 @@ def _import_with_folder_first(path: Path) -> ModuleType:
         if other.parent != path.parent and path.with_name(other.name).is_file() and other.stem in sys.modules
     }
     try:
-        with executed_files.record_modules(path):
+        with executed_files.record_modules(path, [root, *_project_roots(path)]):
             if name != path.stem:
                 return importlib.import_module(name)
             if name not in same_named_modules:
@@ -175,7 +175,7 @@ def _import_without_shadowing(path: Path) -> ModuleType:
     folders = [*dict.fromkeys((str(path.parent), root, *_project_roots(path)))]
     sys.path += folders
     package = "" if name == path.stem else name.partition(".")[0]
-    with _prefer_project_modules(folders, package), executed_files.record_modules(path):
+    with _prefer_project_modules(folders, package), executed_files.record_modules(path, folders):
         return importlib.import_module(name) if package else _exec_module(path, _unused_module_name(name))
 
 

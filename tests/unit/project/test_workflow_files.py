@@ -238,13 +238,18 @@ def test_an_edit_of_the_same_size_within_a_second_is_loaded(
 
 @pytest.mark.parametrize(
     ("edited", "imported"),
-    [("desk/__init__.py", ".."), ("desk/names.py", "..names"), ("messages.py", "messages")],
+    [
+        ("desk/__init__.py", ".."),
+        ("desk/names.py", "..names"),
+        ("messages.py", "messages"),
+        ("beside_desk.py", "beside_desk"),
+    ],
 )
 def test_such_an_edit_is_loaded_in_packages_and_in_modules_named_like_ours(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, edited: str, imported: str
 ) -> None:
     monkeypatch.setattr(sys, "dont_write_bytecode", False)
-    folder = tmp_path / "desk/sub" if imported.startswith(".") else tmp_path
+    folder = tmp_path / "desk/sub" if imported != "messages" else tmp_path
     folder.mkdir(parents=True, exist_ok=True)
     if folder != tmp_path:
         (folder / "__init__.py").touch()
