@@ -194,7 +194,13 @@ class _Watcher(Generic[E]):
         if self.heads is None:
             await asyncio.sleep(poll_interval_s if poll_at is None else poll_at - now)
             return
+        if self.heads.newest is not None:
+            # The notification of the latest block may still arrive. Without it, the subscription would seem stalled.
+            await self._keep_poll_gap(poll_interval_s)
         await self.heads.wait(self.announced_before, self.seen, poll_interval_s, poll_at)
+        await self._keep_poll_gap(poll_interval_s)
+
+    async def _keep_poll_gap(self, poll_interval_s: float) -> None:
         if self.followed.is_fast_chain:
             await asyncio.sleep(self.polled_at + min(MIN_POLL_GAP_S, poll_interval_s) - loop_time())
 

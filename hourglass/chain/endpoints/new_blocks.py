@@ -86,7 +86,7 @@ class HeadNotifier:
         """Make the watchers that have not seen a receipt's block poll now, instead of at their next interval.
 
         An own transaction usually starts the next phase. Each receipt costs a watcher at most one poll, even if the
-        endpoint does not have the block yet.
+        endpoint does not have the block yet. If no watcher waits, only the next one to wait polls early.
         """
         behind = [woken for woken, seen in self._waiting.items() if seen < block]
         for woken in behind:

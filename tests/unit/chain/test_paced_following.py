@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 from random import Random
 
 import pytest
@@ -128,6 +129,25 @@ def test_receipts_from_every_block_of_a_fast_chain_are_read_together() -> None:
 
     follow(chain, 200, receive_receipts, heads=heads)
     assert 200 / 0.7 < chain.requests["head"] < 1.1 * 200 / MIN_POLL_GAP_S
+
+
+def test_a_subscription_that_trails_a_fast_chain_by_a_block_is_kept() -> None:
+    chain, subscribed_at = PacedChain(0.25, round_trip_s=0.02), []
+
+    async def announce() -> AsyncGenerator[BlockNumber, None]:
+        subscribed_at.append(loop_time())
+        for number in count(chain.head_number):
+            await asyncio.sleep(chain.block_available_at(number) + 0.3 - loop_time())
+            yield BlockNumber(number)
+
+    heads = HeadNotifier([announce])
+
+    async def unsubscribe_later() -> None:
+        await asyncio.sleep(91)
+        await heads.close()
+
+    follow(chain, 90, unsubscribe_later, heads=heads)
+    assert len(subscribed_at) == 1
 
 
 def test_announced_blocks_of_a_fast_chain_are_read_together() -> None:
