@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,7 +13,8 @@ from typing import Any
 
 import pytest
 from effort import PATIENCE, poll_interval_s
-from forked_commands import can_fork, run_forked
+from forked import hourglass_program
+from waiting import TIMEOUT_S
 
 from agent.performers.code_files import RELOADED
 from hourglass.runtime.process_group import child_process_group
@@ -27,16 +27,14 @@ READY = "hourglass doctor --config"
 
 def run(*arguments: str, cwd: Path, **environment: str) -> subprocess.CompletedProcess[str]:
     """Run the command to its end."""
-    variables = {**os.environ, "COLUMNS": "240", **environment}
-    if can_fork(variables):
-        return run_forked(arguments, cwd, variables, PATIENCE_S)
     return subprocess.run(
-        [sys.executable, "-m", "hourglass.cli", *arguments],
+        [hourglass_program(), *arguments],
+        stdin=subprocess.DEVNULL,
         cwd=cwd,
         capture_output=True,
         text=True,
-        timeout=PATIENCE_S,
-        env=variables,
+        timeout=TIMEOUT_S,
+        env={**os.environ, "COLUMNS": "240", **environment},
         check=False,
     )
 
@@ -105,7 +103,7 @@ def local_network(
     served = [part for spec in specs for part in ("--workflow", spec)]
     served += ["--operators", str(operators), "--chains", str(chains), *(["--fees"] if fees else [])]
     process = subprocess.Popen(
-        [sys.executable, "-m", "hourglass.cli", "dev", *served, *options],
+        [hourglass_program(), "dev", *served, *options],
         cwd=folder,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -117,7 +115,7 @@ def local_network(
         yield Shell(folder, _until_ready(process))
     finally:
         process.send_signal(signal.SIGINT)
-        process.communicate(timeout=PATIENCE_S)
+        process.communicate(timeout=TIMEOUT_S)
 
 
 def _until_ready(process: subprocess.Popen[str]) -> Path:

@@ -18,7 +18,6 @@ import signal
 import socket
 import sys
 import traceback
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from typing import NoReturn
@@ -43,15 +42,17 @@ PRELOADED_MODULES = (
     "hourglass.chain.tasks.mailbox",
     "hourglass.chain.transactions.encoding",
     "hourglass.extensions.schedules.contracts.client",
+    "hourglass.settings.loading",
+    "pydantic.type_adapter",
+)
+"""The modules to preload. A node imports any module that is missing from this list on demand."""
+PRELOADED_COMMANDS = (
     "hourglass.cli.nodes.agent",
     "hourglass.cli.nodes.aggregator",
     "hourglass.cli.app",
     "hourglass.cli.nodes.node_start",
     "hourglass.cli.common.log_setup",
-    "hourglass.settings.loading",
-    "pydantic.type_adapter",
 )
-"""The modules to preload. A node imports any module that is missing from this list on demand."""
 PRELOADED_CONTRACTS = (
     "WorkflowStateMachine",
     "OperatorTable",
@@ -93,8 +94,6 @@ class ForkServer:
     request_socket: socket.socket
     wakeup_socket: socket.socket
     """A socket that becomes readable when a child process exits."""
-    run: Callable[[], NoReturn]
-    """Runs in each child, once the child has its own streams, folder, environment and arguments."""
     exit_code_fds: dict[int, int] = field(default_factory=dict)
     """Maps each node's process ID to the file descriptor to which its exit code is written."""
 
@@ -126,7 +125,7 @@ class ForkServer:
                 os.close(descriptor)
             self.request_socket.close()
             _enter(NodeLaunch(**json.loads(line)), output, log)
-            self.run()
+            _run_node()
         os.close(output)
         os.close(log)
         self.exit_code_fds[pid] = end
@@ -142,11 +141,13 @@ class ForkServer:
                     end.write(b"%d" % os.waitstatus_to_exitcode(status))
 
 
-def serve_forks(preload: Callable[[], None], run: Callable[[], NoReturn]) -> None:
+def serve_forks() -> NoReturn:
     """Load the code, then serve standard input."""
     # Freeze the preloaded objects, so that garbage collection does not touch them and forks keep sharing their memory.
     gc.disable()
-    preload()
+    preload_libraries()
+    for module in PRELOADED_COMMANDS:
+        importlib.import_module(module)
     gc.freeze()
     gc.enable()
     wakeup_socket, wake = socket.socketpair()
@@ -154,21 +155,26 @@ def serve_forks(preload: Callable[[], None], run: Callable[[], NoReturn]) -> Non
     signal.set_wakeup_fd(wake.fileno())
     signal.signal(signal.SIGCHLD, lambda *_: None)
     with socket.socket(fileno=os.dup(sys.stdin.fileno())) as request_socket:
-        ForkServer(request_socket, wakeup_socket, run).serve()
+        ForkServer(request_socket, wakeup_socket).serve()
     # A normal exit would free everything that was loaded, which takes half a second.
     os._exit(0)
 
 
-def _preload() -> None:
-    """Load everything that all nodes have in common."""
+def preload_libraries() -> None:
+    """Load everything below the CLI that all nodes have in common."""
     for module in PRELOADED_MODULES:
         importlib.import_module(module)
+    from agent.config import AgentConfig
+    from aggregator.config import AggregatorConfig
     from aggregator.console.rendering import precompile_templates
     from hourglass.bls.signatures import default_backend
     from hourglass.chain.codec import load_contract
     from hourglass.keystores.encryption import IV_BYTES, aes_128_ctr
 
     default_backend()
+    # Settings models build their validators at their first use.
+    AgentConfig.model_rebuild()
+    AggregatorConfig.model_rebuild()
     # The cipher's library is loaded at its first use.
     aes_128_ctr(bytes(IV_BYTES), bytes(IV_BYTES), b"")
     precompile_templates()
@@ -210,4 +216,4 @@ def _run_node() -> NoReturn:
 
 
 if __name__ == "__main__":
-    serve_forks(_preload, _run_node)
+    serve_forks()

@@ -15,6 +15,8 @@ from typing import BinaryIO
 from hourglass.runtime.process_group import child_process_group
 from hourglass.testing.fork_server import NodeLaunch
 
+FORK_SERVER_COMMAND = (sys.executable, "-P", "-m", "hourglass.testing.fork_server")
+"""`-P` keeps the working directory off the import path, so that local files cannot shadow modules."""
 _LOCK = threading.Lock()
 
 
@@ -26,16 +28,14 @@ class ForkServerClient:
     request_socket: socket.socket
 
     @classmethod
-    def start(cls, *program: str) -> "ForkServerClient":
-        """Start the server. `program` is the interpreter's arguments."""
+    def start(cls) -> "ForkServerClient":
+        """Start the server."""
         client_socket, server_socket = socket.socketpair()
-        # `-P` keeps the working directory off the import path, so that local files cannot shadow modules.
-        command = [sys.executable, "-P", *program]
         try:
             with server_socket:
                 group = child_process_group()
                 template = cls(
-                    subprocess.Popen(command, stdin=server_socket.fileno(), process_group=group),
+                    subprocess.Popen(FORK_SERVER_COMMAND, stdin=server_socket.fileno(), process_group=group),
                     client_socket,
                 )
         except BaseException:
@@ -72,7 +72,7 @@ def preload() -> None:
 
 def _ensure_fork_server() -> ForkServerClient:
     if not _FORK_SERVERS or _FORK_SERVERS[-1].process.poll() is not None:
-        _FORK_SERVERS[:] = [ForkServerClient.start("-m", "hourglass.testing.fork_server")]
+        _FORK_SERVERS[:] = [ForkServerClient.start()]
     return _FORK_SERVERS[-1]
 
 
