@@ -24,6 +24,12 @@ RUN groupadd --gid 10001 hourglass \
  && install -d -o hourglass -g hourglass -m 0700 /var/lib/hourglass /var/lib/hourglass/releases \
  && install -d /etc/hourglass
 
+# mcl's WebAssembly build is the BLS library on Arm, where mclbn256 is not installed. `deploy/build-images` supplies a copy.
+FROM ${NODE} AS mcl-wasm
+WORKDIR /npm
+COPY package.json package-lock.json deploy/wheelhous[e]/np[m] ./
+RUN [ -d node_modules/mcl-wasm ] || npm ci --ignore-scripts --omit=dev --omit=optional
+
 FROM ${BUILDER} AS built
 ARG PIP_NO_INDEX=
 ARG PIP_FIND_LINKS=
@@ -42,7 +48,8 @@ RUN python3 -m venv /opt/hourglass \
  && cd /opt/hourglass/lib/python3*/site-packages \
  && find . -depth \( -name tests -o -name SelfTest -o -name '*.c' -o -name '*.h' -o -name '*.py[xid]' -o -name '*.pxd' \) -exec rm -rf {} + \
  && find . -name '*.so' -exec strip --strip-unneeded {} + \
- && mv mclbn256/__pycache__/mclbn256.*.pyc mclbn256/mclbn256.pyc && rm mclbn256/mclbn256.py
+ && if [ -d mclbn256 ]; then mv mclbn256/__pycache__/mclbn256.*.pyc mclbn256/mclbn256.pyc && rm mclbn256/mclbn256.py; fi
+COPY --from=mcl-wasm /npm/node_modules/mcl-wasm /opt/hourglass/node_modules/mcl-wasm
 COPY pyproject.toml README.md LICENSE ./
 COPY examples examples
 COPY contracts/src contracts/src
@@ -51,7 +58,9 @@ COPY hourglass hourglass
 COPY agent agent
 COPY aggregator aggregator
 COPY messages messages
+# `find_module` checks the hash of the WebAssembly build.
 RUN /opt/hourglass/bin/pip install -q --no-deps --no-build-isolation . \
+ && /opt/hourglass/bin/python -I -c 'from hourglass.common.mcl_wasm_package import find_module; find_module()' \
  && /opt/hourglass/bin/pip uninstall -q -y setuptools pip \
  && ln -s /opt/hourglass/lib/python3*/site-packages/hourglass/monitoring/probe.py /opt/hourglass/probe.py
 

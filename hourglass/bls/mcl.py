@@ -12,9 +12,7 @@ from functools import lru_cache
 
 from hourglass.bls.curve import (
     COORDINATE_BYTES,
-    G1_GENERATOR,
     G1_IDENTITY,
-    G2_GENERATOR,
     G2_IDENTITY,
     G1Point,
     G2Point,
@@ -31,6 +29,7 @@ from hourglass.bls.mcl_library import (
     normalize_g2,
     set_scalar,
 )
+from hourglass.bls.self_test import run_self_test
 
 G1_STRUCT = 3 * FP_BYTES
 G2_STRUCT = 6 * FP_BYTES
@@ -53,15 +52,7 @@ class MclBackend:
         # Cache conversions: keys recur often, and so do signatures during a search for invalid ones.
         self._struct_g1 = lru_cache(STRUCT_CACHE_SIZE)(self._encode_g1_struct)
         self._struct_g2 = lru_cache(STRUCT_CACHE_SIZE)(self._encode_g2_struct)
-        self._self_test()
-
-    def _self_test(self) -> None:
-        doubled = self.g1_sum([G1_GENERATOR, G1_GENERATOR])
-        holds = self.pairing_is_one([(doubled, G2_GENERATOR), (-G1_GENERATOR, G2_GENERATOR)])
-        if holds or not self.pairing_is_one(
-            [(doubled, G2_GENERATOR), (-G1_GENERATOR, self.g2_linear_combination([G2_GENERATOR], [2]))]
-        ):
-            raise ImportError("mclbn256's library fails its self-test for alt_bn128")
+        run_self_test(self)
 
     def g1_sum(self, points: Sequence[G1Point]) -> G1Point:
         """Return the sum of G1 points. Takes about 4 µs per point."""

@@ -9,7 +9,11 @@ import sys
 from ctypes import c_size_t, c_void_p
 from typing import Any
 
-from mclbn256 import mclbn256
+try:
+    from mclbn256 import mclbn256
+except OSError as error:
+    # The wheel unpacks its library into the temporary folder, which may be read-only or mounted noexec.
+    raise ImportError(str(error)) from error
 
 ALT_BN128 = 4
 COMPILED_TIME_VARIABLE = 44

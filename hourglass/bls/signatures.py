@@ -3,9 +3,9 @@
 An aggregate signature needs one pairing check, regardless of the number of signers.
 """
 
+import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from functools import cache
 from typing import Protocol
 
 from hourglass.bls.curve import (
@@ -17,6 +17,8 @@ from hourglass.bls.curve import (
     G2Point,
     hash_to_g1,
 )
+from hourglass.bls.selection import select_backend
+from hourglass.common.mcl_wasm_package import install_command, search_prefixes
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
@@ -85,32 +87,26 @@ probability 2⁻¹²⁷.
 """
 
 
-@cache
 def default_backend() -> Backend:
-    """Return the mcl backend if it is installed and passes its self-test, otherwise the py_ecc backend."""
-    try:
-        from hourglass.bls.mcl import MclBackend
-
-        return MclBackend()
-    except ImportError:
-        from hourglass.bls.reference import ReferenceBackend
-
-        return ReferenceBackend()
+    """Return the fastest backend that is installed and passes its self-test."""
+    return select_backend().backend
 
 
 SLOW_BACKEND_ADVICE = (
-    "Run the node on x86-64 Linux with glibc, or on macOS, with mclbn256 installed. In Docker, use "
-    "--platform linux/amd64. Operator sets with ECDSA keys are not affected."
+    f"Install mcl's WebAssembly build with `{shlex.join(install_command(search_prefixes()[0]))}`, and restart the "
+    "node. Under systemd, that build needs MemoryDenyWriteExecute=no, which deploy/systemd/webassembly.conf sets. "
+    "Operator sets with ECDSA keys are not affected."
 )
 
 
 def slow_backend_warning() -> str | None:
     """Return a warning if `default_backend` is the pure-Python fallback."""
-    if default_backend().name == "mcl":
+    selection = select_backend()
+    if selection.backend.name != "py_ecc":
         return None
     return (
-        "BN254 signatures use py_ecc, because mclbn256 does not load here (it has no wheel for Linux on Arm). "
-        "A verification takes about 0.6 s instead of 1 ms, too slow for streams and busy networks."
+        "BN254 signatures use py_ecc, which verifies hundreds of times more slowly than mcl. That is too slow for "
+        f"streams and busy networks. {selection.failures}"
     )
 
 

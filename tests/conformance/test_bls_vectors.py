@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+from bls_backends import BACKENDS
 from bn254 import verify_sum
 from eth_hash.auto import keccak
 from vectors import load, raw
@@ -18,8 +19,6 @@ from hourglass.bls.curve import (
     G2Point,
     hash_to_g1,
 )
-from hourglass.bls.mcl import MclBackend
-from hourglass.bls.reference import ReferenceBackend
 from hourglass.bls.signatures import SecretKey, sign, verify
 from hourglass.errors import PointError
 
@@ -27,9 +26,7 @@ HASHES = load("bn254_hash_to_g1_try_and_increment")
 KEYS = load("bn254_keys_and_signatures")
 SOUND = ("valid", "G1 key of another operator (rogue apk)")
 """Outcomes whose signature does verify against its key in G2; of the second, the key in G1 is somebody else's."""
-both_backends = pytest.mark.parametrize(
-    "backend", [MclBackend(), ReferenceBackend()], ids=lambda backend: backend.name
-)
+each_backend = pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
 
 
 def g1(pair: list[str]) -> G1Point:
@@ -52,7 +49,7 @@ def test_hash_to_g1(case: dict[str, Any]) -> None:
     assert (point.x - int(case["hash"], 16)) % FIELD_MODULUS == case["increments"]
 
 
-@both_backends
+@each_backend
 @pytest.mark.parametrize("case", KEYS["keys"], ids=lambda case: case["sk"][:8])
 def test_public_keys_in_both_groups_and_every_byte_order(case: dict[str, Any], backend: Backend) -> None:
     public = SecretKey(int(case["sk"])).public_key(backend)
@@ -64,7 +61,7 @@ def test_public_keys_in_both_groups_and_every_byte_order(case: dict[str, Any], b
     assert G2Point.from_bytes(public.g2.to_bytes(), backend) == public.g2
 
 
-@both_backends
+@each_backend
 @pytest.mark.parametrize("case", KEYS["signatures"], ids=lambda case: case["sk"][:8])
 def test_signatures_and_what_the_contract_draws_from_them(case: dict[str, Any], backend: Backend) -> None:
     digest = raw(case["digest"])
@@ -77,7 +74,7 @@ def test_signatures_and_what_the_contract_draws_from_them(case: dict[str, Any], 
     assert str(int.from_bytes(drawn, "big") % SUBGROUP_ORDER) == case["gamma"]
 
 
-@both_backends
+@each_backend
 def test_the_aggregate_verifies_and_no_other_digest_does(backend: Backend) -> None:
     case = KEYS["aggregate"]
     digest = raw(case["digest"])
@@ -91,7 +88,7 @@ def test_the_aggregate_verifies_and_no_other_digest_does(backend: Backend) -> No
     assert not verify_sum([key.g2 for key in public], bytes(32), signatures, backend)
 
 
-@both_backends
+@each_backend
 @pytest.mark.parametrize("case", KEYS["verifier_outcomes"], ids=lambda case: case["name"])
 def test_a_signature_is_valid_here_if_the_verifier_takes_it_but_zeros_sign_nothing(
     case: dict[str, Any], backend: Backend

@@ -3,14 +3,13 @@
 from typing import Any
 
 import pytest
+from bls_backends import BACKENDS, MCL_BUILDS
 from certificate_cases import verifier_accepts
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
 from vectors import load, raw
 
 from hourglass.bls.curve import Backend, G1Point
-from hourglass.bls.mcl import MclBackend
-from hourglass.bls.reference import ReferenceBackend
 from hourglass.bls.signatures import SecretKey, sign
 from hourglass.certificate.certificates import CERTIFICATE_ABI, Certificate, certify, verify_certificate
 from hourglass.certificate.digests import task_message_hash
@@ -36,9 +35,7 @@ ERRORS = {
 TIMESTAMP = ReferenceTimestamp(1_759_996_400)
 SETS: dict[int, dict[str, Any]] = {one["id"]: one for one in VECTORS["operator_sets"]}
 FLOW = VECTORS["mailbox_flow"]
-both_backends = pytest.mark.parametrize(
-    "backend", [MclBackend(), ReferenceBackend()], ids=lambda backend: backend.name
-)
+each_backend = pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
 
 
 def operator(index: int) -> Address:
@@ -62,7 +59,7 @@ def signatures(set_id: int, signers: list[int], digest: bytes, backend: Backend)
     return {operator(index): sign(SecretKey(secrets[index]), digest, backend) for index in signers}
 
 
-@both_backends
+@each_backend
 @pytest.mark.parametrize("set_id", SETS)
 def test_a_table_has_the_verifier_s_leaves_root_key_and_totals(set_id: int, backend: Backend) -> None:
     expected, made = SETS[set_id], table(set_id, backend)
@@ -95,7 +92,7 @@ def test_the_one_case_of_a_set_without_data_is_there_for_its_staleness_alone() -
     assert "stale" in others[0]
 
 
-@both_backends
+@each_backend
 @pytest.mark.parametrize(
     "case",
     [case for case in VECTORS["cases"] if case["operator_set"]["id"] in SETS],
@@ -124,7 +121,7 @@ def test_certificates_are_judged_and_built_as_the_verifier_does(
         assert certify(known, certificate.message_hash, made, backend) == certificate
 
 
-@both_backends
+@each_backend
 def test_a_task_s_certificate_is_the_mailbox_s(backend: Backend) -> None:
     known = table(FLOW["task_params"]["operatorSetId"], backend)
     message_hash = task_message_hash(raw(FLOW["task_hash"]), raw(FLOW["result"]))
@@ -148,12 +145,13 @@ def test_a_task_s_hash_threshold_and_quorum_are_the_mailbox_s() -> None:
     assert keccak(words) == raw(FLOW["task_hash"])
     threshold = BasisPoints(int(FLOW["consensus_value"], 16))
     assert encode(["uint16"], [threshold]) == raw(FLOW["consensus_value"])
-    known = table(params["operatorSetId"], MclBackend())
-    for signers, enough in ((FLOW["signers"], True), (FLOW["below_threshold_signers"], False)):
-        signed = known.weight_of(operator(index) for index in signers)
-        assert quorum_reached(signed, known.total_weights, threshold) is enough
-        assert verifier_accepts(signed, known.total_weights, threshold) is enough
-    assert "0x59fa4a93" in FLOW["below_threshold_outcome"]
+    for backend in MCL_BUILDS:
+        known = table(params["operatorSetId"], backend)
+        for signers, enough in ((FLOW["signers"], True), (FLOW["below_threshold_signers"], False)):
+            signed = known.weight_of(operator(index) for index in signers)
+            assert quorum_reached(signed, known.total_weights, threshold) is enough
+            assert verifier_accepts(signed, known.total_weights, threshold) is enough
+        assert "0x59fa4a93" in FLOW["below_threshold_outcome"]
 
 
 @pytest.mark.parametrize(
@@ -162,16 +160,16 @@ def test_a_task_s_hash_threshold_and_quorum_are_the_mailbox_s() -> None:
     ids=lambda case: f"{case['non_signers']} of {case['operators']} absent",
 )
 def test_certificates_of_larger_sets_are_as_long_as_the_verifier_s(case: dict[str, Any]) -> None:
-    backend = MclBackend()
-    keys = [SecretKey(1_000 + number).public_key(backend) for number in range(case["operators"])]
-    operators = tuple(
-        Operator(operator(index), key.g1, key.g2, (StakeWeight(1),)) for index, key in enumerate(keys)
-    )
-    known = OperatorTable(OperatorSetId(operator(0), 1), TIMESTAMP, 0, operators, backend)
-    message_hash = MessageHash(bytes(32))
-    signers = range(case["non_signers"], case["operators"])
-    made = {
-        operator(index): sign(SecretKey(1_000 + index), known.digest(message_hash), backend)
-        for index in signers
-    }
-    assert len(certify(known, message_hash, made, backend).encode()) == case["certificate_bytes"]
+    for backend in MCL_BUILDS:
+        keys = [SecretKey(1_000 + number).public_key(backend) for number in range(case["operators"])]
+        operators = tuple(
+            Operator(operator(index), key.g1, key.g2, (StakeWeight(1),)) for index, key in enumerate(keys)
+        )
+        known = OperatorTable(OperatorSetId(operator(0), 1), TIMESTAMP, 0, operators, backend)
+        message_hash = MessageHash(bytes(32))
+        signers = range(case["non_signers"], case["operators"])
+        made = {
+            operator(index): sign(SecretKey(1_000 + index), known.digest(message_hash), backend)
+            for index in signers
+        }
+        assert len(certify(known, message_hash, made, backend).encode()) == case["certificate_bytes"]

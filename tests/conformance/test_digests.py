@@ -3,12 +3,11 @@
 from typing import Any
 
 import pytest
+from bls_backends import BACKENDS
 from eth_hash.auto import keccak
 from vectors import load, raw
 
 from hourglass.bls.curve import Backend
-from hourglass.bls.mcl import MclBackend
-from hourglass.bls.reference import ReferenceBackend
 from hourglass.bls.signatures import SecretKey, sign
 from hourglass.certificate import digests
 from hourglass.workflow.identifiers import Address, ChainId, MessageHash, OperatorSetId, ReferenceTimestamp
@@ -54,7 +53,7 @@ def test_what_operators_of_either_curve_sign(case: dict[str, Any]) -> None:
     assert digests.ecdsa_certificate_digest(domain, timestamp, message_hash) == raw(case["ecdsa_digest"])
 
 
-@pytest.mark.parametrize("backend", [MclBackend(), ReferenceBackend()], ids=lambda backend: backend.name)
+@pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
 def test_a_key_s_registration_and_its_proof_of_possession(backend: Backend) -> None:
     case = VECTORS["bn254_key_registration"]
     secret = SecretKey(int(case["sk"]))

@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from bls_backends import BACKENDS, MCL_BUILDS
 from ponos.signed_messages import (
     ResultAuthentication,
     TaskSubmission,
@@ -16,17 +17,13 @@ from ponos.signed_messages import (
 from vectors import load, raw
 
 from hourglass.bls.curve import Backend
-from hourglass.bls.mcl import MclBackend
-from hourglass.bls.reference import ReferenceBackend
 from hourglass.bls.signatures import SecretKey, sign
 from hourglass.errors import DecodeError, PointError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import OperatorSetId
 
 VECTORS = load("ponos_signing_bytes")
-both_backends = pytest.mark.parametrize(
-    "backend", [MclBackend(), ReferenceBackend()], ids=lambda backend: backend.name
-)
+each_backend = pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
 
 
 def submission(case: dict[str, Any]) -> TaskSubmission:
@@ -57,7 +54,7 @@ def test_a_submission_is_seven_words(case: dict[str, Any]) -> None:
     assert made.digest() == raw(case["keccak"])
 
 
-@both_backends
+@each_backend
 @pytest.mark.parametrize("case", VECTORS["auth"], ids=lambda case: case["task_id"][:10])
 def test_an_authentication_is_five_words_and_its_signature_hourglass_own(
     case: dict[str, Any], backend: Backend
@@ -74,23 +71,23 @@ def test_an_authentication_is_five_words_and_its_signature_hourglass_own(
 
 
 def test_an_authentication_is_believed_of_its_signer_for_this_very_result_alone() -> None:
-    backend = MclBackend()
-    case = VECTORS["auth"][0]
-    made, signature = authentication(case), raw(case["auth_signature_64"])
-    key = SecretKey(int(case["sk"])).public_key(backend).g2
-    others = [
-        replace(made, task_id=bytes(32)),
-        replace(made, operator_set=OperatorSetId(made.operator_set.avs, 1)),
-        replace(made, operator_set=OperatorSetId(made.operator, made.operator_set.number)),
-        replace(made, operator=made.operator_set.avs),
-        replace(made, result_signature=bytes(64)),
-    ]
-    assert is_signed_by(key, made, signature, backend)
-    for other in others:
-        assert not is_signed_by(key, other, signature, backend)
-    assert not is_signed_by(SecretKey(7).public_key(backend).g2, made, signature, backend)
-    certificates = sign(SecretKey(int(case["sk"])), made.digest(), backend).to_bytes()
-    assert not is_signed_by(key, made, certificates, backend), "over the hash that certificates use"
+    for backend in MCL_BUILDS:
+        case = VECTORS["auth"][0]
+        made, signature = authentication(case), raw(case["auth_signature_64"])
+        key = SecretKey(int(case["sk"])).public_key(backend).g2
+        others = [
+            replace(made, task_id=bytes(32)),
+            replace(made, operator_set=OperatorSetId(made.operator_set.avs, 1)),
+            replace(made, operator_set=OperatorSetId(made.operator, made.operator_set.number)),
+            replace(made, operator=made.operator_set.avs),
+            replace(made, result_signature=bytes(64)),
+        ]
+        assert is_signed_by(key, made, signature, backend)
+        for other in others:
+            assert not is_signed_by(key, other, signature, backend)
+        assert not is_signed_by(SecretKey(7).public_key(backend).g2, made, signature, backend)
+        certificates = sign(SecretKey(int(case["sk"])), made.digest(), backend).to_bytes()
+        assert not is_signed_by(key, made, certificates, backend), "over the hash that certificates use"
 
 
 @pytest.mark.parametrize(
@@ -141,7 +138,7 @@ def test_a_task_id_that_is_no_word_is_no_message() -> None:
 
 @pytest.mark.parametrize("signature", [b"", bytes(64), b"\x01" * 64])
 def test_bytes_that_are_no_point_are_no_signature(signature: bytes) -> None:
-    backend = MclBackend()
-    case = VECTORS["auth"][0]
-    with pytest.raises(PointError):
-        is_signed_by(SecretKey(7).public_key(backend).g2, authentication(case), signature, backend)
+    for backend in MCL_BUILDS:
+        case = VECTORS["auth"][0]
+        with pytest.raises(PointError):
+            is_signed_by(SecretKey(7).public_key(backend).g2, authentication(case), signature, backend)

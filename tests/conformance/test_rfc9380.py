@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+from bls_backends import BACKENDS
 from ponos.rfc9380 import (
     C1,
     C2,
@@ -20,15 +21,11 @@ from ponos.rfc9380 import (
 from vectors import load, raw
 
 from hourglass.bls.curve import CURVE_B, FIELD_MODULUS, G1_IDENTITY, Backend, G1Point
-from hourglass.bls.mcl import MclBackend
-from hourglass.bls.reference import ReferenceBackend
 from hourglass.bls.signatures import SecretKey, verify
 
 VECTORS = load("bn254_hash_to_g1_rfc9380_svdw")
 SIGNATURE = load("bn254_keys_and_signatures")["rfc9380_signature"]
-both_backends = pytest.mark.parametrize(
-    "backend", [MclBackend(), ReferenceBackend()], ids=lambda backend: backend.name
-)
+each_backend = pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
 
 
 def point(pair: list[str]) -> G1Point:
@@ -45,7 +42,7 @@ def test_the_maps_constants_are_what_the_rfc_derives_from_the_curve() -> None:
     assert 3 * C4 % p == -4 * C1 % p
 
 
-@both_backends
+@each_backend
 @pytest.mark.parametrize("case", VECTORS["cases"], ids=lambda case: f"{case['dst'][:4]}-{case['P'][0][:8]}")
 def test_messages_become_elements_then_points_then_their_sum(case: dict[str, Any], backend: Backend) -> None:
     message = raw(case["msg_hex"]) if "msg_hex" in case else case["msg"].encode()
@@ -56,7 +53,7 @@ def test_messages_become_elements_then_points_then_their_sum(case: dict[str, Any
     assert hash_to_g1_rfc9380(message, tag, backend) == point(case["P"])
 
 
-@both_backends
+@each_backend
 def test_a_hourglass_keys_signature(backend: Backend) -> None:
     secret, message = SecretKey(int(SIGNATURE["sk"])), raw(SIGNATURE["message"])
     assert SIGNATURE["dst"].encode() == HOURGLASS_TAG

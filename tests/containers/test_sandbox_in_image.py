@@ -40,3 +40,17 @@ def test_bls_library_leaves_no_copy_of_itself_in_memory() -> None:
     command = ["docker", "run", "--rm", "--entrypoint", "python3", "hourglass-agent", "-c", script]
     before_kib, after_kib = map(int, subprocess.check_output(command).split())
     assert after_kib - before_kib < 5_000
+
+
+@pytest.mark.usefixtures("images")
+def test_image_uses_the_webassembly_build_without_the_native_library() -> None:
+    """The Arm image has no mclbn256."""
+    script = (
+        "import sys; sys.modules['mclbn256'] = None; "
+        "from hourglass.bls.signatures import default_backend; print(default_backend().name)"
+    )
+    container = ["--rm", "--network", "none", *CHART_CONTEXT.split(), "--entrypoint", "python3"]
+    assert (
+        subprocess.check_output(["docker", "run", *container, "hourglass-agent", "-c", script])
+        == b"mcl-wasm\n"
+    )

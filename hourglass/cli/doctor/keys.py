@@ -10,6 +10,7 @@ from cryptography import x509
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
+from hourglass.bls.selection import select_backend
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.doctor.resources import NetworkNodeConfig, NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
@@ -117,6 +118,8 @@ def _token_readers(settings: NetworkNodeConfig) -> Iterator[tuple[str, Callable[
 
 
 async def check_bls_backend(_: NodeResources) -> AsyncIterator[CheckResult]:
-    """Warn if BLS signatures use the slow pure-Python implementation instead of the native library."""
+    """Warn if BLS signatures use the slow pure-Python implementation, and report the WebAssembly fallback."""
     if (warning := slow_backend_warning()) is not None:
         yield warns(warning, advice=SLOW_BACKEND_ADVICE)
+    elif failures := select_backend().failures:
+        yield passes(f"BN254 signatures use mcl's WebAssembly build. {failures}")

@@ -8,11 +8,13 @@ do in production.
 import secrets
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from hourglass.bls.curve import G1_GENERATOR, Backend, G1Point, hash_to_g1
 from hourglass.bls.reference import ReferenceBackend
+from hourglass.bls.selection import load_wasm
 from hourglass.bls.signatures import (
     ENTROPY_BYTES,
     Entry,
@@ -67,7 +69,11 @@ class SignedDigest:
 def measure(sizes: Sequence[int]) -> list[dict[str, Any]]:
     """Return one row per operator set size, with CPU times in milliseconds."""
     backend = default_backend()
-    return [_measure_row(backend, size) for size in sizes]
+    fallback = None
+    if backend.name == "mcl":
+        with suppress(ImportError):
+            fallback = load_wasm()
+    return [_measure_row(backend, fallback, size) for size in sizes]
 
 
 def generate_operators(backend: Backend, size: int) -> OperatorSetFixture:
@@ -106,7 +112,7 @@ def certify_optimistically(signed: SignedDigest, backend: Backend) -> Certificat
     return certificate
 
 
-def _measure_row(backend: Backend, size: int) -> dict[str, Any]:
+def _measure_row(backend: Backend, fallback: Backend | None, size: int) -> dict[str, Any]:
     members = generate_operators(backend, size)
     ours = _min_cpu_time_ms(
         [sign_all(members, backend) for _ in range(REPETITIONS)], lambda s: certify_optimistically(s, backend)
@@ -122,9 +128,21 @@ def _measure_row(backend: Backend, size: int) -> dict[str, Any]:
         "certified (ms)": round(ours, 2),
         f"one by one, {backend.name} (ms)": round(single, 1),
         "times cheaper": round(single / ours, 1),
+        **({} if fallback is None else _measure_fallback(members, backend, fallback)),
         "one by one, py_ecc (ms)": round(reference),
         "times cheaper than py_ecc": round(reference / ours),
         f"{BAD_SIGNERS} bad named (ms)": "" if blame is None else round(blame, 1),
+    }
+
+
+def _measure_fallback(members: OperatorSetFixture, signer: Backend, fallback: Backend) -> dict[str, float]:
+    """Time the WebAssembly backend in the same run as the native backend, so that their ratio is meaningful."""
+    cases = [sign_all(members, signer) for _ in range(REPETITIONS)]
+    certified = _min_cpu_time_ms(cases, lambda signed: certify_optimistically(signed, fallback))
+    single = _time_individual_verification_ms(cases[0], fallback, ONE_BY_ONE_SAMPLE)
+    return {
+        f"certified, {fallback.name} (ms)": round(certified, 2),
+        f"one by one, {fallback.name} (ms)": round(single * len(members.secret_keys), 1),
     }
 
 

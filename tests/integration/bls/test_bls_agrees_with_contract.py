@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from random import Random
 
 import pytest
+from bls_backends import MCL, MCL_BUILDS, REFERENCE, WASM
 from effort import share
 
 from hourglass.bls.curve import (
@@ -15,8 +16,6 @@ from hourglass.bls.curve import (
     G1Point,
     G2Point,
 )
-from hourglass.bls.mcl import MclBackend
-from hourglass.bls.reference import ReferenceBackend
 from hourglass.bls.signatures import SecretKey, sign, verify
 from hourglass.chain.codec import load_contract
 from hourglass.testing.anvil import Anvil
@@ -24,7 +23,6 @@ from hourglass.testing.deployment import deploy_local
 
 CASES = share(1_000)
 SIDE_BY_SIDE = 8
-MCL, REFERENCE = MclBackend(), ReferenceBackend()
 
 
 class Contract:
@@ -76,13 +74,13 @@ async def test_the_contract_accepts_every_generated_aggregate_and_refuses_every_
     async def check(number: int) -> None:
         keys, digest = case(chance)
         signatures = [sign(key, digest, MCL) for key in keys]
-        assert signatures[0] == sign(keys[0], digest, REFERENCE)
+        assert signatures[0] == sign(keys[0], digest, WASM) == sign(keys[0], digest, REFERENCE)
         publics = [key.public_key(MCL) for key in keys]
         g1 = MCL.g1_sum([public.g1 for public in publics])
         g2 = MCL.g2_sum([public.g2 for public in publics])
         whole = MCL.g1_sum(signatures)
-        assert whole == REFERENCE.g1_sum(signatures)
-        assert verify(g2, digest, whole, MCL)
+        assert whole == WASM.g1_sum(signatures) == REFERENCE.g1_sum(signatures)
+        assert all(verify(g2, digest, whole, backend) for backend in MCL_BUILDS)
         assert await contract.accepts(digest, g1, g2, whole)
 
         other = chance.randbytes(32)
@@ -97,7 +95,7 @@ async def test_the_contract_accepts_every_generated_aggregate_and_refuses_every_
         )[number % 7]
         assert not await contract.accepts(*spoiled)
         if number % 7 in (0, 1, 2, 5):
-            assert not verify(spoiled[2], spoiled[0], spoiled[3], MCL)
+            assert not any(verify(spoiled[2], spoiled[0], spoiled[3], backend) for backend in MCL_BUILDS)
 
     for start in range(0, CASES, 100):
         await asyncio.gather(*(check(number) for number in range(start, start + 100)))
@@ -109,6 +107,6 @@ async def test_the_reference_backend_verifies_what_mcl_and_the_contract_verify(c
         keys, digest = case(chance)
         signature, public = sign(keys[0], digest, REFERENCE), keys[0].public_key(REFERENCE)
         assert verify(public.g2, digest, signature, REFERENCE)
-        assert verify(public.g2, digest, signature, MCL)
+        assert all(verify(public.g2, digest, signature, backend) for backend in MCL_BUILDS)
         assert await contract.accepts(digest, public.g1, public.g2, signature)
         assert not verify(public.g2, chance.randbytes(32), signature, REFERENCE)

@@ -1,8 +1,9 @@
-"""Two backends that must agree on everything, and the checks on every point from outside."""
+"""Three backends that must agree on everything, and the checks on every point from outside."""
 
 import pytest
+from bls_backends import BACKENDS, MCL, MCL_BUILDS, REFERENCE, WASM, needs_native
 from bn254 import verify_sum
-from hypothesis import assume, given, settings
+from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
 from hourglass.bls.curve import (
@@ -12,18 +13,16 @@ from hourglass.bls.curve import (
     G2_GENERATOR,
     G2_IDENTITY,
     SUBGROUP_ORDER,
+    Backend,
     G1Point,
     G2Point,
     hash_to_g1,
     python_square_root,
 )
-from hourglass.bls.mcl import MclBackend
-from hourglass.bls.mcl_library import square_root
-from hourglass.bls.reference import ReferenceBackend, bn128
+from hourglass.bls.reference import bn128
 from hourglass.bls.signatures import SecretKey, sign, verify
 from hourglass.errors import ConfigError, PointError
 
-MCL, REFERENCE = MclBackend(), ReferenceBackend()
 scalars = st.integers(1, SUBGROUP_ORDER - 1)
 digests = st.binary(min_size=32, max_size=32)
 DIGEST = bytes(range(32))
@@ -32,13 +31,20 @@ FQ2 = bn128.FQ2
 
 @settings(max_examples=400)
 @given(scalars, digests)
+@example(1, bytes(32))
+@example(SUBGROUP_ORDER - 1, b"\xff" * 32)
+@example(2, FIELD_MODULUS.to_bytes(32))
+@example(2, (FIELD_MODULUS - 1).to_bytes(32))
 def test_both_sign_alike(scalar: int, digest: bytes) -> None:
     secret = SecretKey(scalar)
-    assert sign(secret, digest, MCL) == sign(secret, digest, REFERENCE)
+    assert sign(secret, digest, MCL) == sign(secret, digest, WASM) == sign(secret, digest, REFERENCE)
 
 
+@needs_native
 @given(st.integers(0, FIELD_MODULUS - 1))
 def test_both_find_the_same_square_root(number: int) -> None:
+    from hourglass.bls.mcl_library import square_root
+
     assert square_root(number) == python_square_root(number)
 
 
@@ -46,8 +52,9 @@ def test_both_find_the_same_square_root(number: int) -> None:
 @given(st.lists(scalars, max_size=6))
 def test_both_sum_alike_in_g1(values: list[int]) -> None:
     points = [MCL.g1_linear_combination([G1_GENERATOR], [value]) for value in values]
-    assert MCL.g1_sum(points) == REFERENCE.g1_sum(points)
-    assert MCL.g1_sum([*points, *(-point for point in points)]) == G1_IDENTITY
+    assert MCL.g1_sum(points) == WASM.g1_sum(points) == REFERENCE.g1_sum(points)
+    for backend in MCL_BUILDS:
+        assert backend.g1_sum([*points, *(-point for point in points)]) == G1_IDENTITY
 
 
 @settings(max_examples=200)
@@ -56,14 +63,23 @@ def test_both_combine_alike(values: list[int], coefficients: list[int]) -> None:
     g1 = [MCL.g1_linear_combination([G1_GENERATOR], [value]) for value in values]
     g2 = [MCL.g2_linear_combination([G2_GENERATOR], [value]) for value in values]
     used = coefficients[: len(values)]
-    assert MCL.g1_linear_combination(g1, used) == REFERENCE.g1_linear_combination(g1, used)
-    assert MCL.g2_linear_combination(g2, used) == REFERENCE.g2_linear_combination(g2, used)
-    assert MCL.g2_sum(g2) == REFERENCE.g2_sum(g2)
-    assert MCL.g2_sum([*g2, *(-point for point in g2)]).is_identity
+    assert (
+        MCL.g1_linear_combination(g1, used)
+        == WASM.g1_linear_combination(g1, used)
+        == REFERENCE.g1_linear_combination(g1, used)
+    )
+    assert (
+        MCL.g2_linear_combination(g2, used)
+        == WASM.g2_linear_combination(g2, used)
+        == REFERENCE.g2_linear_combination(g2, used)
+    )
+    assert MCL.g2_sum(g2) == WASM.g2_sum(g2) == REFERENCE.g2_sum(g2)
+    for backend in MCL_BUILDS:
+        assert backend.g2_sum([*g2, *(-point for point in g2)]).is_identity
 
 
-@pytest.mark.parametrize("backend", [MCL, REFERENCE], ids=lambda backend: backend.name)
-def test_a_signature_verifies_and_every_change_of_it_does_not(backend: MclBackend) -> None:
+@pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
+def test_a_signature_verifies_and_every_change_of_it_does_not(backend: Backend) -> None:
     secret = SecretKey(7)
     key = secret.public_key(backend).g2
     signature = sign(secret, DIGEST, backend)
@@ -81,10 +97,11 @@ def test_a_sum_of_signatures_verifies_under_the_sum_of_keys(values: list[int], d
     # Keys that cancel each other out verify nothing, as the contract has it.
     assume(sum(values) % SUBGROUP_ORDER)
     secret_keys = [SecretKey(value) for value in values]
-    keys = [secret.public_key(MCL).g2 for secret in secret_keys]
-    signatures = [sign(secret, digest, MCL) for secret in secret_keys]
-    assert verify_sum(keys, digest, signatures, MCL)
-    assert not verify_sum(keys, digest, [*signatures[:-1], -signatures[-1]], MCL)
+    for backend in MCL_BUILDS:
+        keys = [secret.public_key(backend).g2 for secret in secret_keys]
+        signatures = [sign(secret, digest, backend) for secret in secret_keys]
+        assert verify_sum(keys, digest, signatures, backend)
+        assert not verify_sum(keys, digest, [*signatures[:-1], -signatures[-1]], backend)
 
 
 @given(st.binary(max_size=80))
@@ -137,8 +154,8 @@ def off_subgroup() -> G2Point:
     raise AssertionError("no point found")
 
 
-@pytest.mark.parametrize("backend", [MCL, REFERENCE], ids=lambda backend: backend.name)
-def test_each_bad_g2_point_has_its_own_answer(backend: MclBackend) -> None:
+@pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
+def test_each_bad_g2_point_has_its_own_answer(backend: Backend) -> None:
     good = G2_GENERATOR
     assert G2Point.from_bytes(good.to_bytes(), backend) == good
     cases = [
@@ -153,6 +170,28 @@ def test_each_bad_g2_point_has_its_own_answer(backend: MclBackend) -> None:
             G2Point.from_bytes(point.to_bytes(), backend)
     with pytest.raises(PointError, match="128 bytes"):
         G2Point.from_bytes(bytes(127), backend)
+
+
+@pytest.mark.parametrize("order", [10_069, 5_864_401])
+def test_key_with_a_component_of_small_order_is_not_in_the_subgroup(order: int) -> None:
+    """A fast subgroup check uses an endomorphism, and a wrong one would miss a factor of the cofactor."""
+    outside = off_subgroup()
+    x, y = FQ2([outside.x_real, outside.x_imaginary]), FQ2([outside.y_real, outside.y_imaginary])
+    multiple, remainder = divmod(SUBGROUP_ORDER * (2 * FIELD_MODULUS - SUBGROUP_ORDER), order)
+    assert remainder == 0
+    x, y = bn128.normalize(bn128.multiply((x, y, FQ2.one()), multiple))
+    small = G2Point(*map(int, (*x.coeffs[::-1], *y.coeffs[::-1])))
+    for point in (small, REFERENCE.g2_sum([small, G2_GENERATOR])):
+        for backend in BACKENDS:
+            with pytest.raises(PointError, match="not in the subgroup"):
+                point.check(backend)
+
+
+@pytest.mark.parametrize("scalar", [0, 1, SUBGROUP_ORDER - 1, SUBGROUP_ORDER, 2**256 - 1])
+def test_backends_agree_on_extreme_scalars_and_on_the_identity(scalar: int) -> None:
+    g1, g2 = [G1_GENERATOR, G1_IDENTITY, G1_GENERATOR], [G2_GENERATOR, G2_IDENTITY, G2_GENERATOR]
+    assert len({backend.g1_linear_combination(g1, [scalar, 5, 1]) for backend in BACKENDS}) == 1
+    assert len({backend.g2_linear_combination(g2, [scalar, 5, 1]) for backend in BACKENDS}) == 1
 
 
 def test_a_secret_never_shows_and_is_in_range() -> None:

@@ -2,8 +2,10 @@
 
 import secrets
 from collections.abc import Sequence
+from typing import Any
 
 import pytest
+from bls_backends import BACKENDS, MCL, MCL_BUILDS
 from bn254 import verify_sum
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -18,8 +20,6 @@ from hourglass.bls.curve import (
     G1Point,
     G2Point,
 )
-from hourglass.bls.mcl import MclBackend
-from hourglass.bls.reference import ReferenceBackend
 from hourglass.bls.signatures import (
     COEFFICIENT_BYTES,
     Entry,
@@ -29,24 +29,21 @@ from hourglass.bls.signatures import (
     verify_all,
 )
 
-MCL, REFERENCE = MclBackend(), ReferenceBackend()
 DIGEST = bytes(range(32))
 
 
-class Counting(MclBackend):
+class Counting:
     """mcl that counts its pairing checks."""
 
-    name = "counting"
+    checks = 0
 
-    def __init__(self) -> None:
-        self.checks = 0
-        super().__init__()
-        self.checks = 0  # the self-test's do not count
+    def __getattr__(self, name: str) -> Any:
+        return getattr(MCL, name)
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
         """Counted."""
         self.checks += 1
-        return super().pairing_is_one(pairs)
+        return MCL.pairing_is_one(pairs)
 
 
 def entry(scalar: int, error: G1Point = G1_IDENTITY) -> Entry:
@@ -73,15 +70,17 @@ def test_neither_cancelling_errors_nor_cancelling_keys_change_who_is_named(
         for scalar, error in signers
     ]
     expected = tuple(index for index, (_, error) in enumerate(signers) if error)
-    assert find_invalid(MCL, DIGEST, entries, secrets.token_bytes) == expected
+    for backend in MCL_BUILDS:
+        assert find_invalid(backend, DIGEST, entries, secrets.token_bytes) == expected
 
 
 def test_two_errors_that_cancel_are_found() -> None:
     errors = {2: G1_GENERATOR, 3: -G1_GENERATOR}
     entries = [entry(1_000 + index, errors.get(index, G1_IDENTITY)) for index in range(8)]
     keys, signatures = zip(*entries, strict=True)
-    assert verify_sum(keys, DIGEST, signatures, MCL), "the sum hides them"
-    assert find_invalid(MCL, DIGEST, entries, secrets.token_bytes) == (2, 3)
+    for backend in MCL_BUILDS:
+        assert verify_sum(keys, DIGEST, signatures, backend), "the sum hides them"
+        assert find_invalid(backend, DIGEST, entries, secrets.token_bytes) == (2, 3)
 
 
 def test_signatures_of_different_digests_are_valid_together_only_if_each_is() -> None:
@@ -93,30 +92,34 @@ def test_signatures_of_different_digests_are_valid_together_only_if_each_is() ->
         (other, digests[2], sign(SecretKey(6), digests[2], MCL)),
     ]
     entropy = secrets.token_bytes(3 * COEFFICIENT_BYTES)
-    assert verify_all(entries, MCL, entropy)
-    errors = (G1_GENERATOR, -G1_GENERATOR, G1_IDENTITY)
-    cancelling = [
-        (who, digest, MCL.g1_sum([one, error]))
-        for (who, digest, one), error in zip(entries, errors, strict=True)
-    ]
-    assert not verify_all(cancelling, MCL, entropy)
-    assert not verify_all([*entries[:2], (G2_IDENTITY, digests[2], G1_IDENTITY)], MCL, entropy)
+    for backend in MCL_BUILDS:
+        assert verify_all(entries, backend, entropy)
+        errors = (G1_GENERATOR, -G1_GENERATOR, G1_IDENTITY)
+        cancelling = [
+            (who, digest, backend.g1_sum([one, error]))
+            for (who, digest, one), error in zip(entries, errors, strict=True)
+        ]
+        assert not verify_all(cancelling, backend, entropy)
+        assert not verify_all([*entries[:2], (G2_IDENTITY, digests[2], G1_IDENTITY)], backend, entropy)
 
 
 def test_colluders_whose_keys_cancel_signed_validly_and_are_not_named() -> None:
     entries = [entry(5), entry(-5)]
     keys, signatures = zip(*entries, strict=True)
-    assert not verify_sum(keys, DIGEST, signatures, MCL), "as a certificate it is worth nothing"
-    assert find_invalid(MCL, DIGEST, entries, secrets.token_bytes) == ()
+    for backend in MCL_BUILDS:
+        assert not verify_sum(keys, DIGEST, signatures, backend), "as a certificate it is worth nothing"
+        assert find_invalid(backend, DIGEST, entries, secrets.token_bytes) == ()
 
 
 def test_an_identity_instead_of_a_signature_is_named() -> None:
     entries = [entry(5), (entry(6)[0], G1_IDENTITY), entry(7)]
-    assert find_invalid(MCL, DIGEST, entries, secrets.token_bytes) == (1,)
+    for backend in MCL_BUILDS:
+        assert find_invalid(backend, DIGEST, entries, secrets.token_bytes) == (1,)
 
 
 def test_nobody_is_named_among_nobody() -> None:
-    assert find_invalid(MCL, DIGEST, [], secrets.token_bytes) == ()
+    for backend in MCL_BUILDS:
+        assert find_invalid(backend, DIGEST, [], secrets.token_bytes) == ()
 
 
 def test_ten_bad_among_a_thousand_take_a_few_pairings_each_and_not_a_thousand() -> None:
@@ -135,7 +138,7 @@ def test_valid_signatures_take_two_pairings() -> None:
     assert backend.checks == 2, "one plain, one weighted"
 
 
-@pytest.mark.parametrize("backend", [MCL, REFERENCE], ids=lambda backend: backend.name)
+@pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
 def test_a_pairing_with_the_identity_is_one(backend: Backend) -> None:
     assert backend.pairing_is_one([])
     assert backend.pairing_is_one([(G1_IDENTITY, G2_GENERATOR), (G1_GENERATOR, G2_IDENTITY)])

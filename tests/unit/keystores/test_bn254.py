@@ -8,20 +8,19 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from bls_backends import MCL
 from effort import PATIENCE
 from eth_hash.auto import keccak
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from hourglass.bls.curve import SUBGROUP_ORDER, compress_point
-from hourglass.bls.mcl import MclBackend
 from hourglass.bls.signatures import SecretKey
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, detect_keystore_format, read_keystore, write_keystore
 from hourglass.keystores.encryption import aes_128_ctr
 from hourglass.reasons import Reason
 
-MCL = MclBackend()
 QUICK = 16
 """scrypt's cost in tests."""
 SALT, IV = bytes(range(32)), bytes(range(16))

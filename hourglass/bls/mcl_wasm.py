@@ -1,0 +1,136 @@
+"""The BN254 backend for platforms without the native library: mcl's WebAssembly build."""
+
+from collections.abc import Iterator, Sequence
+from typing import TypeVar
+
+from hourglass.bls.curve import COORDINATE_BYTES, FIELD_MODULUS, G1_IDENTITY, G2_IDENTITY, G1Point, G2Point
+from hourglass.bls.mcl_wasm_library import WasmLibrary
+from hourglass.bls.mcl_wasm_operations import (
+    FP_BYTES,
+    G1_STRUCT,
+    G2_STRUCT,
+    GT_STRUCT,
+    MAX_OPERANDS,
+    SCALAR_BYTES,
+)
+from hourglass.bls.self_test import run_self_test
+from hourglass.common.mcl_wasm_package import find_module
+
+MONTGOMERY_FACTOR = 2**256 % FIELD_MODULUS
+"""The factor by which mcl multiplies the field elements that it stores."""
+MONTGOMERY_INVERSE = pow(MONTGOMERY_FACTOR, -1, FIELD_MODULUS)
+GT_ONE = [1] + 11 * [0]
+
+Item = TypeVar("Item")
+
+
+class MclWasmBackend:
+    """The WebAssembly backend. Points are (X, Y, Z) structs; Z is 1 if affine, and 0 for the identity."""
+
+    name = "mcl-wasm"
+
+    def __init__(self) -> None:
+        """Find, compile and test the module, which takes about a second. Raises ImportError if a step fails."""
+        self._library = WasmLibrary(find_module())
+        run_self_test(self)
+
+    def g1_sum(self, points: Sequence[G1Point]) -> G1Point:
+        """Return the sum of G1 points."""
+        if len(points) > MAX_OPERANDS:
+            return self.g1_sum([self.g1_sum(batch) for batch in _batches(points)])
+        return _unpack_g1(self._library.run("g1_sum", len(points), g1=_pack_g1(points)))
+
+    def g2_sum(self, points: Sequence[G2Point]) -> G2Point:
+        """Return the sum of G2 points."""
+        if len(points) > MAX_OPERANDS:
+            return self.g2_sum([self.g2_sum(batch) for batch in _batches(points)])
+        return _unpack_g2(self._library.run("g2_sum", len(points), g2=_pack_g2(points)))
+
+    def g1_linear_combination(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
+        """Return Σ scalar · point in G1, using one multi-scalar multiplication per batch."""
+        parts = [
+            _unpack_g1(
+                self._library.run("g1_linear_combination", len(batch), g1=_pack_g1(batch), scalars=packed)
+            )
+            for batch, packed in _batches_with_scalars(points, scalars)
+        ]
+        return parts[0] if len(parts) == 1 else self.g1_sum(parts)
+
+    def g2_linear_combination(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
+        """Return Σ scalar · point in G2, using one multi-scalar multiplication per batch."""
+        parts = [
+            _unpack_g2(
+                self._library.run("g2_linear_combination", len(batch), g2=_pack_g2(batch), scalars=packed)
+            )
+            for batch, packed in _batches_with_scalars(points, scalars)
+        ]
+        return parts[0] if len(parts) == 1 else self.g2_sum(parts)
+
+    def sign(self, digest: bytes, scalar: int) -> G1Point:
+        """Sign the digest, using mcl's multiplication for secret scalars."""
+        element = _pack_elements(int.from_bytes(digest, "big"))
+        return _unpack_g1(self._library.run("sign", 1, g1=element, scalars=_pack_scalars([scalar])))
+
+    def g2_in_subgroup(self, point: G2Point) -> bool:
+        """Return True if the point is in the order-r subgroup."""
+        return _unpack_g2(self._library.run("g2_keep_if_in_subgroup", 1, g2=_pack_g2([point]))) == point
+
+    def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
+        """Return True if the product of the pairings is 1."""
+        product = _pack_elements(*GT_ONE)
+        # mcl's Miller loop does not expect the identity; its pairing with anything is 1.
+        for batch in _batches([(a, b) for a, b in pairs if not (a.is_identity or b.is_identity)]):
+            g1, g2 = _pack_g1([a for a, _ in batch]), _pack_g2([b for _, b in batch])
+            product = self._library.run("multiply_pairings", len(batch), g1=g1, g2=g2, result=product)
+        return _unpack_elements(product[:GT_STRUCT]) == GT_ONE
+
+
+def _batches(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
+    return (items[start : start + MAX_OPERANDS] for start in range(0, len(items), MAX_OPERANDS))
+
+
+def _batches_with_scalars(
+    points: Sequence[Item], scalars: Sequence[int]
+) -> Iterator[tuple[Sequence[Item], bytes]]:
+    if len(points) != len(scalars):
+        raise ValueError(f"expected a scalar for each of {len(points)} points, got {len(scalars)}")
+    return zip(_batches(points), map(_pack_scalars, _batches(scalars)), strict=True)
+
+
+def _pack_scalars(scalars: Sequence[int]) -> bytes:
+    return b"".join(scalar.to_bytes(SCALAR_BYTES, "little") for scalar in scalars)
+
+
+def _pack_elements(*numbers: int) -> bytes:
+    """Return field elements as mcl stores them. This is not constant-time, so the numbers must be public."""
+    return b"".join(
+        [(number * MONTGOMERY_FACTOR % FIELD_MODULUS).to_bytes(FP_BYTES, "little") for number in numbers]
+    )
+
+
+def _pack_g1(points: Sequence[G1Point]) -> bytes:
+    return b"".join(_pack_elements(point.x, point.y, not point.is_identity) for point in points)
+
+
+def _pack_g2(points: Sequence[G2Point]) -> bytes:
+    return b"".join(
+        _pack_elements(
+            point.x_real, point.x_imaginary, point.y_real, point.y_imaginary, not point.is_identity, 0
+        )
+        for point in points
+    )
+
+
+def _unpack_elements(struct: bytes) -> list[int]:
+    stored = (struct[start : start + COORDINATE_BYTES] for start in range(0, len(struct), FP_BYTES))
+    return [int.from_bytes(element, "little") * MONTGOMERY_INVERSE % FIELD_MODULUS for element in stored]
+
+
+def _unpack_g1(result: bytes) -> G1Point:
+    x, y, z = _unpack_elements(result[:G1_STRUCT])
+    return G1Point(x, y) if z else G1_IDENTITY
+
+
+def _unpack_g2(result: bytes) -> G2Point:
+    x_real, x_imaginary, y_real, y_imaginary, *z = _unpack_elements(result[:G2_STRUCT])
+    return G2Point(x_imaginary, x_real, y_imaginary, y_real) if any(z) else G2_IDENTITY
