@@ -1,5 +1,6 @@
 """Runs mcl's WebAssembly build under wasmtime, for alt_bn128. The build can access nothing but its own memory."""
 
+import ctypes
 from collections.abc import Mapping
 from typing import Any
 
@@ -40,6 +41,9 @@ class WasmLibrary:
             self._idle = [self._instantiate()]
         except (wasmtime.WasmtimeError, wasmtime.Trap) as error:
             raise ImportError(f"wasmtime cannot run the module: {' '.join(str(error).split())}") from error
+        # Never free the library: wasmtime's destructors print tracebacks if they run late in the interpreter's exit.
+        # An exit handler could instead free what a daemon thread is still using.
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(self))
 
     def run(self, operation: str, count: int, **buffers: bytes) -> bytes:
         """Fill the named buffers, run an operation on `count` operands, and return the `result` buffer."""

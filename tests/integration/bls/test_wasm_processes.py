@@ -64,6 +64,12 @@ def test_process_forked_during_an_operation_signs_correctly() -> None:
     assert run_python(PRELUDE + FORK_WHILE_BUSY) == "mcl-wasm None"
 
 
+def test_backend_that_outlives_the_modules_exits_silently() -> None:
+    """Python clears the modules that are still referenced in reverse order of import."""
+    code = PRELUDE + "os.kept = default_backend(), dict(sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stderr == b""
+
+
 def test_instance_that_trapped_is_replaced() -> None:
     assert run_python(PRELUDE + TRAP) == "MEMORY_OUT_OF_BOUNDS 0 True"
 
