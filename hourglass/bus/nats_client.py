@@ -139,8 +139,19 @@ other failures, such as a store that is closed during shutdown.
 TOO_LARGE = 10054
 TOO_MANY_REQUESTS = 429
 """The status code that an overloaded server returns."""
-STREAM_NAME_IN_USE = 10058
-"""JetStream's code when another node has just created the stream with other settings."""
+NO_PEERS = 10005
+"""JetStream's code when too few servers of a cluster can hold a stream. The description gives the cause."""
+TRANSIENT_CODES = frozenset(
+    {
+        NO_PEERS,
+        10058,  # Another node has just created the stream with other settings.
+        10124,  # The stream is moving to other servers.
+        10158,  # An earlier copy of a retried message is still being replicated.
+        10202,  # A server is joining or leaving the cluster.
+        10226,  # An earlier change to the stream is still being applied.
+    }
+)
+"""JetStream's codes for temporary states that have a 4xx status, like a rejection (nats-server's errors.json)."""
 TRANSIENT_REASONS = frozenset({Reason.BUS_UNREACHABLE, Reason.BUS_FULL})
 """Reason codes of transient failures, which are retried quickly."""
 
@@ -395,6 +406,11 @@ async def close_client(client: NodeClient) -> None:
         log.debug("closed without goodbye")
 
 
+def peers_lack_storage(error: nats.js.errors.APIError) -> bool:
+    """Return True if a cluster rejected a stream because too few of its servers have room."""
+    return error.err_code == NO_PEERS and "insufficient storage" in (error.description or "")
+
+
 def reason_for_error(error: BaseException | None) -> Reason:
     """Map a nats-py or server error to a reason code."""
     match error:
@@ -406,6 +422,8 @@ def reason_for_error(error: BaseException | None) -> Reason:
             marker in description for marker in WRITE_FAILURE_MARKERS
         ):
             return Reason.BUS_FULL
+        case nats.js.errors.APIError() if peers_lack_storage(error):
+            return Reason.BUS_FULL
         case nats.js.errors.APIError(err_code=code) if code == TOO_LARGE:
             return Reason.OVERSIZED
         case nats.errors.MaxPayloadError():
@@ -415,7 +433,7 @@ def reason_for_error(error: BaseException | None) -> Reason:
         case nats.js.errors.ServiceUnavailableError():
             return Reason.BUS_UNREACHABLE
         case nats.js.errors.APIError(code=code, err_code=err_code) if (
-            code == TOO_MANY_REQUESTS or err_code == STREAM_NAME_IN_USE
+            code == TOO_MANY_REQUESTS or err_code in TRANSIENT_CODES
         ):
             return Reason.BUS_UNREACHABLE
         case nats.js.errors.APIError():

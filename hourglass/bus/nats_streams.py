@@ -14,6 +14,7 @@ import nats.js.errors
 from nats.js import JetStreamContext
 from nats.js.api import DiscardPolicy, RetentionPolicy, StorageType, StreamConfig, StreamInfo
 
+from hourglass.bus.nats_client import NO_PEERS, peers_lack_storage
 from hourglass.bus.permissions import (
     stream_create_subject,
     stream_delete_subject,
@@ -28,8 +29,8 @@ from hourglass.reasons import Reason
 
 REPLICAS = 3
 """Default replica count in a cluster. Acknowledged messages survive the loss of one server."""
-NO_PEERS, NO_CLUSTER = 10005, 10074
-"""JetStream's codes for too few servers in a cluster, and for replicas requested from a single server."""
+NO_CLUSTER = 10074
+"""JetStream's code for replicas requested from a single server."""
 INSUFFICIENT_DISK = 10047
 """JetStream's code for a stream that would reserve more disk space than is free."""
 NO_MEMORY = 10028
@@ -251,9 +252,7 @@ def _warn_low_disk(spec: StreamSpec, config: StreamConfig) -> None:
 
 def _lacks_memory(error: nats.js.errors.APIError) -> bool:
     """Return True if the error means insufficient memory. A cluster reports this only in the error text."""
-    return error.err_code == NO_MEMORY or (
-        error.err_code == NO_PEERS and "insufficient storage" in (error.description or "")
-    )
+    return error.err_code == NO_MEMORY or peers_lack_storage(error)
 
 
 def _warn_low_memory(spec: StreamSpec) -> None:
