@@ -68,6 +68,14 @@ abstract contract BoundedPrices {
         if (!hasMoved && latest == 0) revert PriceNotPositive(price);
     }
 
+    /// @dev Deprecated: use `_moveOrHalt`. Reverts unless `_tryMove` accepts the price, so the feed keeps serving the
+    /// earlier one. Projects of version 0.6.0 call this function. It cannot halt for them, because they store the
+    /// price whenever it returns.
+    function _move(Window storage window, int192 latest, int192 price) internal {
+        if (!_hasValidSign(price)) revert PriceNotPositive(price);
+        if (!_tryMove(window, latest, price)) revert ChangeTooLarge(latest, price);
+    }
+
     /// @dev Returns true if the price is within bounds, in which case the caller must store it.
     /// @param latest The stored price, or 0 if there is no valid one. A first price has nothing to be compared with.
     function _tryMove(Window storage window, int192 latest, int192 price) internal returns (bool) {

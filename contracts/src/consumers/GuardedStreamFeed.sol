@@ -47,7 +47,7 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
 
     /// @notice Returns the stored value and its time regardless of age, or zeros if there is no valid one or the feed
     /// is halted. Relayers use it to decide when to update. It reverts only while the guard is stopped.
-    function stored() external view returns (int256 answer, uint256 time) {
+    function stored() public view returns (int256 answer, uint256 time) {
         if (_isValid() && _rejectedAt == 0) return (_answer, _time);
     }
 

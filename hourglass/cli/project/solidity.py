@@ -6,7 +6,9 @@ from typing import Annotated
 import typer
 
 from hourglass import __version__
+from hourglass.cli.common.output import print_error
 from hourglass.cli.common.screen import print_note
+from hourglass.operations.project.outdated_contracts import GUIDE, find_outdated_contracts
 from hourglass.operations.project.solidity import LIBRARY, install_library
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -23,3 +25,5 @@ def solidity(
         raise invalid_config_error(f"{folder} is not a folder: pass the root of a Foundry project.")
     count = install_library(folder)
     print_note(f"Installed {count} files of version {__version__} in {folder / LIBRARY}.")
+    for file, flaw in find_outdated_contracts(folder):
+        print_error(f"{file} {flaw}. Change the contract as {GUIDE} describes.", label="Warning:")
