@@ -15,6 +15,7 @@ from hourglass.reasons import Reason
 from hourglass.releases.lock_files import Lock
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.requirements import OWN_PACKAGE, REQUIREMENTS
+from hourglass.releases.text import quoted
 from hourglass.secrets.files import decode_text
 
 PYPROJECT = "pyproject.toml"
@@ -77,7 +78,7 @@ def check_platforms(lock: Lock, python: str) -> Iterator[str]:
     """Check `uv.lock` or `pylock.toml` against the operators' Python, and yield warnings about arm64.
 
     Raises:
-        ReleaseError: The lock file excludes this Python version, or a package has no wheel for it on x86-64.
+        ReleaseError: The lock file excludes this Python version or Linux on x86-64, or a package has no wheel for them.
     """
     if lock.file == REQUIREMENTS or not lock.dependencies:
         return
@@ -89,10 +90,29 @@ def check_platforms(lock: Lock, python: str) -> Iterator[str]:
             "version, set `release.python` in hourglass.yaml.",
         )
     usual, arm = OperatorPlatform(python), OperatorPlatform(python, "aarch64")
+    if not _is_resolved_for(lock, usual):
+        raise ReleaseError(
+            Reason.REQUIREMENTS_NOT_LOCKED,
+            f"{lock.file} is resolved only for {quoted(' or '.join(lock.environments))}, but operators run {usual}. "
+            f"Lock again for that platform too. With uv, extend or remove `tool.uv.environments` in {PYPROJECT}.",
+        )
     if missing := _without_wheel(lock, usual):
         raise ReleaseError(Reason.WHEEL_UNAVAILABLE, f"{lock.file} has no wheel of {missing} for {usual}.")
-    if missing := _without_wheel(lock, arm):
+    if not _is_resolved_for(lock, arm):
+        yield f"{lock.file} is not resolved for {arm}, so the release may lack packages for operators on arm64."
+    elif missing := _without_wheel(lock, arm):
         yield f"{lock.file} has no wheel of {missing} for {arm}, so operators on arm64 cannot run the release."
+
+
+def _is_resolved_for(lock: Lock, platform: OperatorPlatform) -> bool:
+    try:
+        return not lock.environments or any(map(platform.needs, lock.environments))
+    except (ValueError, KeyError, RecursionError):
+        raise ReleaseError(
+            Reason.REQUIREMENTS_NOT_LOCKED,
+            f"{lock.file} lists the environments {quoted(list(lock.environments))}, which are not all valid markers. "
+            "Lock again.",
+        ) from None
 
 
 def _without_wheel(lock: Lock, platform: OperatorPlatform) -> str:

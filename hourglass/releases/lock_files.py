@@ -15,6 +15,7 @@ from packaging.version import Version
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
+from hourglass.releases.group_markers import resolve_groups
 from hourglass.releases.limits import MAX_MARKER_LENGTH
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.requirements import OWN_PACKAGE, REQUIREMENTS, parse_requirements
@@ -44,6 +45,8 @@ class Lock:
     """The file name of each wheel, by its SHA-256."""
     indexes: tuple[str, ...] = ()
     """The index of each package that names one."""
+    environments: tuple[str, ...] = ()
+    """The markers of the platforms for which the dependencies were resolved. Empty means all platforms."""
 
 
 def parse_lock(file: str, data: bytes) -> Lock:
@@ -143,21 +146,20 @@ def _parse_pylock(lock: Table) -> Lock:
     if Version(lock["lock-version"]).major != 1:
         raise _not_locked(f"version {quoted(lock['lock-version'])} is not supported.")
     packages = lock.get("packages", [])
-    return _lock(PYLOCK, lock, _pylock_entries(packages), (package.get("index") for package in packages))
+    needed = _pylock_entries(packages, _strings(lock.get("default-groups", [])))
+    return _lock(PYLOCK, lock, needed, (package.get("index") for package in packages))
 
 
-def _pylock_entries(packages: list[Table]) -> Iterator[tuple[Table, str, list[tuple[str, str]]]]:
+def _pylock_entries(
+    packages: list[Table], default_groups: tuple[str, ...]
+) -> Iterator[tuple[Table, str, list[tuple[str, str]]]]:
     for package in packages:
         if package["name"] == OWN_PACKAGE or package.get("directory", {}).get("path") in (".", "./", ""):
             continue
+        if (marker := resolve_groups(package.get("marker", ""), default_groups)) is None:
+            continue
         if package.keys() & {"vcs", "directory", "archive"}:
             raise _not_from_an_index(package["name"])
-        marker = package.get("marker", "")
-        if "dependency_groups" in marker or "extras" in marker:
-            raise _not_locked(
-                f"the marker of {quoted(package['name'])} selects groups or extras. Export only the packages that "
-                "handlers need."
-            )
         wheels = package.get("wheels", ())
         hashes = [
             (wheel.get("name") or _file_name(wheel), wheel["hashes"].get("sha256", "")) for wheel in wheels
@@ -189,7 +191,14 @@ def _lock(
         wheels |= hashed
     dependencies.sort(key=lambda dependency: (dependency.name, dependency.marker))
     requires_python = str(SpecifierSet(lock.get("requires-python", "")))
-    return Lock(file, tuple(dependencies), requires_python, wheels, tuple(map(str, filter(None, indexes))))
+    environments = _strings(lock.get("supported-markers" if file == UV_LOCK else "environments", []))
+    named_indexes = tuple(map(str, filter(None, indexes)))
+    return Lock(file, tuple(dependencies), requires_python, wheels, named_indexes, environments)
+
+
+def _strings(value: object) -> tuple[str, ...]:
+    """Read a list without validating it. Version 0.7.0 ignored these lists, and its digests must stay verifiable."""
+    return tuple(map(str, value if isinstance(value, list) else [value]))
 
 
 def _file_name(wheel: Table) -> str:

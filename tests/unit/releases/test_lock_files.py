@@ -1,17 +1,21 @@
 """Reading and checking `uv.lock` and `pylock.toml`."""
 
+import json
 import subprocess
+from itertools import product
 from pathlib import Path
 
 import pytest
+from packaging.markers import Marker
 
 from hourglass.errors import ReleaseError
 from hourglass.operations.releases.package_index import VARIABLES, find_index
 from hourglass.reasons import Reason
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.git_ignore import ignored_by_git
+from hourglass.releases.group_markers import resolve_groups
 from hourglass.releases.lock_checks import check_export, check_platforms
-from hourglass.releases.lock_files import PYLOCK, UV_LOCK, parse_lock
+from hourglass.releases.lock_files import PYLOCK, UV_LOCK, Lock, parse_lock
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.selection import read_lock, read_project
 
@@ -115,6 +119,98 @@ def test_lock_for_a_later_python_needs_operators_that_run_it(python: str, tag: s
         list(check_platforms(lock, "3.11"))
     assert caught.value.reason is reason
     assert ["arm64" in warning for warning in check_platforms(lock, "3.13")] == [True] * ("x86" in tag)
+
+
+def pylock(marker: str, header: str = 'default-groups = ["default"]') -> bytes:
+    return f"""
+lock-version = "1.0"
+{header}
+[[packages]]
+name = "units"
+version = "1.0"
+marker = {json.dumps(marker)}
+wheels = [{{ path = "units-1.0-py3-none-any.whl", hashes = {{ sha256 = "{A}" }} }}]
+""".encode()
+
+
+@pytest.mark.parametrize(
+    ("marker", "expected"),
+    [
+        ('"default" in dependency_groups', [""]),
+        ("'Default'in dependency_groups", [""]),
+        ("'dev' not in dependency_groups", [""]),
+        ("'dev' in dependency_groups", []),
+        ("'default' in extras", []),
+        (f"{OLD} and ('default' in dependency_groups or 'plot' in extras)", [OLD]),
+        (f"{OLD} and 'dev' in dependency_groups or {NEW} and 'default' in dependency_groups", [NEW]),
+        ("'extras or more' in platform_version", ["'extras or more' in platform_version"]),
+        ("( os_name=='nt' )", ["( os_name=='nt' )"]),
+    ],
+)
+def test_pylock_selects_its_default_groups_and_no_extras(marker: str, expected: list[str]) -> None:
+    assert [dependency.marker for dependency in parse_lock(PYLOCK, pylock(marker)).dependencies] == expected
+
+
+@pytest.mark.parametrize(
+    "shape", ["{} and {} or {}", "{} or {} and {}", "({} or {}) and {}", "{} and ({} or ({}))"]
+)
+def test_resolved_marker_agrees_with_packaging(shape: str) -> None:
+    tests = "'default' in dependency_groups", "'plot' in extras", "os_name == 'nt'", "os_name != 'nt'"
+    for chosen in product(tests, repeat=3):
+        marker = shape.format(*chosen)
+        rest = resolve_groups(marker, ["default"])
+        expected = Marker(marker).evaluate({"dependency_groups": {"default"}}, "lock_file")
+        assert (rest is not None and (not rest or Marker(rest).evaluate())) == expected, marker
+
+
+@pytest.mark.parametrize(
+    "marker",
+    [
+        "('a' in extras",
+        "'a' in extras)",
+        "'a' in extras or",
+        "extras == 'a'",
+        "'a' == extras",
+        "(" * 999 + "extras",
+    ],
+    ids=lambda marker: marker[:20],
+)
+def test_malformed_group_marker_is_rejected(marker: str) -> None:
+    with pytest.raises(ReleaseError) as caught:
+        parse_lock(PYLOCK, pylock(marker))
+    assert caught.value.reason is Reason.REQUIREMENTS_NOT_LOCKED
+
+
+def test_package_of_an_unselected_group_may_come_from_a_repository() -> None:
+    assert parse_lock(PYLOCK, pylock("'dev' in dependency_groups") + b"vcs = {}").dependencies == ()
+
+
+def lock_for(file: str, *environments: str) -> Lock:
+    if file == PYLOCK:
+        return parse_lock(file, pylock("", f"environments = {json.dumps(environments)}"))
+    header = f"supported-markers = {json.dumps(environments)}".encode()
+    return parse_lock(file, header + uv_lock('{ name = "units" }', package("units")))
+
+
+@pytest.mark.parametrize("file", [UV_LOCK, PYLOCK])
+@pytest.mark.parametrize(
+    "environment", ["sys_platform == 'darwin'", "platform_machine == 'aarch64'", NEW, "linux"]
+)
+def test_lock_for_other_platforms_is_read_but_fails_the_check(file: str, environment: str) -> None:
+    lock = lock_for(file, environment)
+    assert lock.dependencies == lock_for(file).dependencies
+    with pytest.raises(ReleaseError) as caught:
+        list(check_platforms(lock, "3.11"))
+    assert caught.value.reason is Reason.REQUIREMENTS_NOT_LOCKED
+
+
+@pytest.mark.parametrize("file", [UV_LOCK, PYLOCK])
+def test_lock_that_includes_linux_passes_and_warns_if_it_excludes_arm(file: str) -> None:
+    assert not list(
+        check_platforms(lock_for(file, "sys_platform == 'darwin'", "sys_platform == 'linux'"), "3.11")
+    )
+    (warning,) = check_platforms(lock_for(file, "platform_machine == 'x86_64'"), "3.11")
+    assert "arm64" in warning
 
 
 def test_requirements_take_precedence_and_uv_lock_names_the_index(
