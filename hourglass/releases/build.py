@@ -9,6 +9,7 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.project.workflow_files import find_module_file, load_workflow, resolve_module_name
 from hourglass.reasons import Reason
+from hourglass.releases.build_rules import CURRENT_RULES, BuildRules
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.manifest import (
@@ -42,8 +43,13 @@ def build_bundle(
         ConfigError: A file cannot be read, or a workflow does not load.
         DefinitionError: A workflow is invalid.
     """
+    files, dependencies = read_source(folder, config or ReleaseConfig(), CURRENT_RULES)
+    return pack_bundle(replace(load_declarations(folder, specs, files), dependencies=dependencies), files)
+
+
+def load_declarations(folder: Path, specs: Sequence[str], files: Mapping[str, bytes]) -> Manifest:
+    """Import the workflows, and return a manifest without dependencies. Raises the errors of `build_bundle`."""
     root = folder.resolve()
-    files, dependencies = _read(root, config)
     modules_before = set(sys.modules)
     relative_specs = {_relative_spec(root, spec, files) for spec in specs}
     for spec in sorted(relative_specs):
@@ -52,25 +58,13 @@ def build_bundle(
     _check_imports(root, set(sys.modules) - modules_before, files)
     uses = find_uses(files, (spec.partition(":")[0] for spec in relative_specs))
     chains = tuple(sorted({chain_id for workflow in workflows.values() for chain_id in workflow.chains}))
-    manifest = Manifest(
+    return Manifest(
         tuple(sorted(_entry(workflow, spec) for spec, workflow in workflows.items())),
         tuple(sorted({host for workflow in workflows.values() for host in workflow.hosts})),
         tuple(sorted({name for workflow in workflows.values() for name in workflow.secrets})),
-        dependencies,
         format=SECOND_FORMAT if uses.needs_project_roots or chains else FIRST_FORMAT,
         chains=chains,
     )
-    return pack_bundle(manifest, files)
-
-
-def rebuild_bundle(folder: Path, declared: Manifest, config: ReleaseConfig | None = None) -> Bundle:
-    """Build a project's bundle without running the project's code. The lists of workflows, hosts and secrets are copied
-    from `declared`.
-
-    Raises ReleaseError or ConfigError, as `build_bundle` does.
-    """
-    files, dependencies = _read(folder, config)
-    return pack_bundle(replace(declared, dependencies=dependencies), files)
 
 
 def _entry(workflow: Workflow, spec: str) -> WorkflowEntry:
@@ -78,9 +72,12 @@ def _entry(workflow: Workflow, spec: str) -> WorkflowEntry:
     return WorkflowEntry(workflow.name, spec, definition)
 
 
-def _read(folder: Path, config: ReleaseConfig | None) -> tuple[dict[str, bytes], tuple[Dependency, ...]]:
+def read_source(
+    folder: Path, config: ReleaseConfig, rules: BuildRules
+) -> tuple[dict[str, bytes], tuple[Dependency, ...]]:
+    """Return a bundle's files and dependencies, without running any code. Raises ReleaseError or ConfigError."""
     try:
-        return read_project(folder, config or ReleaseConfig()), read_lock(folder).dependencies
+        return read_project(folder, config, rules), read_lock(folder, rules.lock_files).dependencies
     except OSError as error:
         raise ConfigError(
             Reason.INVALID_CONFIG, f"Cannot read {escaped(str(error.filename))}: {error.strerror}."

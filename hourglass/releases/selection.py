@@ -15,6 +15,7 @@ from hourglass.errors import ReleaseError
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT
 from hourglass.reasons import Reason
 from hourglass.releases.archive import entry_size
+from hourglass.releases.build_rules import ALL_RULES, CURRENT_RULES, BuildRules
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.key_detection import KEY_FILES, key_in
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES, MAX_PATH_DEPTH
@@ -52,16 +53,14 @@ OMITTED_BY_DEFAULT = (
         "/docs/",
         "/pyproject.toml",
         "/uv.lock",
-        "/pylock.toml",
         "/requirements*.in",
         "/requirements*.txt",
     ),
-    *("uv.toml", "pip.conf"),  # an index's URL can contain a password
     *("keys/", "keystores/", "secrets/", "*.pem", *KEY_FILES),
     *("network*.yaml", "network*.yml", "agent.yaml", "aggregator.yaml", "signer.yaml"),
 )
 """Patterns of the files that a bundle omits unless `include` lists them. Paths are converted to lower case before
-matching.
+matching. Add a pattern to new `BuildRules` instead, because it changes digests.
 """
 FOREIGN_FOLDER_MARKERS = ("pyvenv.cfg", "conda-meta", "foundry.toml")
 """File names that mark a subfolder as a Python environment or a Solidity library. Such a folder is omitted by default.
@@ -71,18 +70,14 @@ NORMALIZED_SUFFIXES = (".py", ".pyi", ".json", ".yaml", ".yml", ".toml")
 must be the same on every machine.
 """
 
-DEPLOYMENT_SECTIONS = (b"feeds:", b"funding:")
-"""The sections of `hourglass.yaml` that a bundle omits. No operator reads them, and a changed limit or a new feed must
-not need the operators' review and the policies' delay.
-"""
-
-_ALWAYS_OMITTED, _OMITTED_BY_DEFAULT = Patterns(ALWAYS_OMITTED), Patterns(OMITTED_BY_DEFAULT)
+_ALWAYS_OMITTED = Patterns(ALWAYS_OMITTED)
+_OMITTED_BY_DEFAULT = {rules: Patterns((*OMITTED_BY_DEFAULT, *rules.omitted_files)) for rules in ALL_RULES}
 
 
-def read_project(folder: Path, config: ReleaseConfig) -> dict[str, bytes]:
+def read_project(folder: Path, config: ReleaseConfig, rules: BuildRules = CURRENT_RULES) -> dict[str, bytes]:
     """Return the contents of the selected files by path. Raises ReleaseError or OSError."""
     root = folder.resolve()
-    walk = _walk(root, "", Patterns(config.include), Patterns(config.exclude), is_selected=True)
+    walk = _walk(root, "", Patterns(config.include), Patterns(config.exclude), rules, is_selected=True)
     paths = list(islice(walk, MAX_FILES + 1))
     if len(paths) > MAX_FILES:
         raise ReleaseError(
@@ -92,7 +87,7 @@ def read_project(folder: Path, config: ReleaseConfig) -> dict[str, bytes]:
     for path in paths:
         check_path(path)
         _check_link(root, path, paths)
-        files[path] = _normalized(path, _read(root, path))
+        files[path] = _normalized(path, _read(root, path), rules)
         total += entry_size(len(files[path]))
         if total > MAX_BUNDLE_BYTES:
             largest = max(files, key=lambda name: len(files[name]))
@@ -112,7 +107,7 @@ def would_select(file: Path, config: ReleaseConfig) -> bool:
         path, is_folder = step.as_posix(), step != file
         if _ALWAYS_OMITTED.matches(path, is_folder) or exclude.matches(path, is_folder):
             return False
-        is_omitted = _OMITTED_BY_DEFAULT.matches(path.lower(), is_folder)
+        is_omitted = _OMITTED_BY_DEFAULT[CURRENT_RULES].matches(path.lower(), is_folder)
         is_selected = include.matches(path, is_folder) or (is_selected and not is_omitted)
     return is_selected or file.as_posix() in ALWAYS_INCLUDED
 
@@ -130,7 +125,9 @@ def read_lock(folder: Path, names: Sequence[str] = LOCK_FILES) -> Lock:
     return Lock()
 
 
-def _walk(root: Path, prefix: str, include: Patterns, exclude: Patterns, is_selected: bool) -> Iterator[str]:
+def _walk(
+    root: Path, prefix: str, include: Patterns, exclude: Patterns, rules: BuildRules, is_selected: bool
+) -> Iterator[str]:
     """Yield the paths in a folder that belong in the bundle. If the folder is omitted by default, only paths that match
     `include` are yielded.
     """
@@ -143,19 +140,19 @@ def _walk(root: Path, prefix: str, include: Patterns, exclude: Patterns, is_sele
         if _ALWAYS_OMITTED.matches(path, is_folder) or exclude.matches(path, is_folder):
             continue
         is_wanted = include.matches(path, is_folder) or (
-            is_selected and not _is_omitted(entry, path, is_folder)
+            is_selected and not _is_omitted(entry, path, is_folder, rules)
         )
         if not is_wanted and not (is_folder and include.reaches_into(path)):
             continue
         # A linked or too deeply nested folder is yielded like a file, and the caller rejects it.
         if is_folder and not entry.is_symlink() and path.count("/") < MAX_PATH_DEPTH:
-            yield from _walk(root, f"{path}/", include, exclude, is_wanted)
+            yield from _walk(root, f"{path}/", include, exclude, rules, is_wanted)
         else:
             yield path
 
 
-def _is_omitted(entry: Path, path: str, is_folder: bool) -> bool:
-    if _OMITTED_BY_DEFAULT.matches(path.lower(), is_folder):
+def _is_omitted(entry: Path, path: str, is_folder: bool, rules: BuildRules) -> bool:
+    if _OMITTED_BY_DEFAULT[rules].matches(path.lower(), is_folder):
         return True
     if is_folder:
         return any((entry / marker).exists() for marker in FOREIGN_FOLDER_MARKERS)
@@ -204,15 +201,15 @@ def _read(root: Path, path: str) -> bytes:
     return content
 
 
-def _normalized(path: str, content: bytes) -> bytes:
+def _normalized(path: str, content: bytes, rules: BuildRules) -> bytes:
     # A NUL byte indicates UTF-16 or binary data, which Git does not convert either.
     if not path.lower().endswith(NORMALIZED_SUFFIXES) or b"\0" in content:
         return content
     content = content.replace(b"\r\n", b"\n")
-    return _without_deployment_sections(content) if path == PROJECT else content
+    return _without_sections(content, rules.omitted_sections) if path == PROJECT else content
 
 
-def _without_deployment_sections(content: bytes) -> bytes:
+def _without_sections(content: bytes, sections: tuple[bytes, ...]) -> bytes:
     """Remove the sections. An unindented comment belongs to a section if another of its entries follows."""
     kept: list[bytes] = []
     undecided: list[bytes] = []
@@ -226,7 +223,7 @@ def _without_deployment_sections(content: bytes) -> bytes:
         else:
             kept += undecided
             undecided.clear()
-            is_omitted = line.startswith(DEPLOYMENT_SECTIONS)
+            is_omitted = line.startswith(sections)
             if not is_omitted:
                 kept.append(line)
     return b"".join(kept + undecided)

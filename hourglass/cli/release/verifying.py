@@ -5,14 +5,14 @@ from pathlib import Path
 
 import typer
 
-from hourglass.cli.common.output import Format, print_wrapped
+from hourglass.cli.common.output import Format, print_error, print_wrapped
 from hourglass.cli.release.bundle_output import bundle_fields
 from hourglass.operations.project.settings import load_project, require_project
-from hourglass.operations.releases.building import build_project
-from hourglass.releases.build import rebuild_bundle
+from hourglass.releases.build_rules import CURRENT_RULES
 from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
+from hourglass.releases.verification import verify_source
 from hourglass.settings.usage_errors import invalid_config_error
 
 
@@ -20,21 +20,34 @@ def verify_project(digest: str, bundle_file: Path | None, output: Format) -> boo
     """Rebuild the current project, print the outcome, and return True if the digests match."""
     expected, folder = parse_digest(digest), require_project()
     published = None if bundle_file is None else _read_bundle(bundle_file, expected)
-    if published is None:
-        built = build_project(folder)
-    else:
-        built = rebuild_bundle(folder, published.manifest, load_project(folder).release)
-    matches = built.digest == expected
+    project = load_project(folder)
+    manifest = None if published is None else published.manifest
+    verdict = verify_source(folder, expected, project.workflows, project.release, manifest)
+    built, matches = verdict.bundle, verdict.matches
+    by_rules = "" if verdict.rules == CURRENT_RULES else f" by the rules of Hourglass {verdict.rules.version}"
+    if verdict.current_error is not None:
+        print_error(
+            f"Only an earlier version can build this source. {verdict.current_error.detail}", label="Warning:"
+        )
     diff = None if matches or published is None else str(diff_bundles(built, published))
     if output is Format.json:
-        outcome = {"matches": matches, "expected": f"0x{expected.hex()}", "diff": diff}
+        outcome = {
+            "matches": matches,
+            "expected": f"0x{expected.hex()}",
+            "diff": diff,
+            "rules": verdict.rules.version,
+            "not_covered": [{"code": gap.code, "detail": gap.detail} for gap in verdict.gaps],
+        }
         typer.echo(json.dumps(outcome | bundle_fields(built), indent=2))
     elif matches:
-        print_wrapped(f"✓ The source builds 0x{expected.hex()}.")
+        print_wrapped(f"✓ The source builds 0x{expected.hex()}{by_rules}.")
+        print_wrapped("This check does not cover:")
+        for gap in verdict.gaps:
+            print_wrapped(f"- {gap.detail}")
     else:
         if diff is not None:
             typer.echo(f"Changes from the source to the published bundle:\n\n{diff}\n")
-        print_wrapped(f"✗ The source builds 0x{built.digest.hex()}, not 0x{expected.hex()}.")
+        print_wrapped(f"✗ The source builds 0x{built.digest.hex()}{by_rules}, not 0x{expected.hex()}.")
         if diff is None:
             print_wrapped(
                 "Check out the published commit without untracked files, or pass --bundle to see the differences."

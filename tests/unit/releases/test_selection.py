@@ -9,11 +9,12 @@ from pydantic import ValidationError
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
-from hourglass.releases.build import rebuild_bundle
+from hourglass.releases.bundle import pack_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES
 from hourglass.releases.manifest import Manifest, WorkflowEntry
 from hourglass.releases.selection import read_project
+from hourglass.releases.verification import verify_source
 
 SOURCE = {
     "hourglass.yaml": "workflows: [workflow.py]\n",
@@ -81,8 +82,10 @@ def test_digest_ignores_location_order_times_modes_line_endings_and_clutter(tmp_
         os.utime(second / path, (1, 1))
         (second / path).chmod(0o700)
     declared = Manifest((WorkflowEntry("a", "workflow.py"),))
-    assert rebuild_bundle(first, declared).data == rebuild_bundle(second, declared).data
-    assert set(rebuild_bundle(second, declared).files) == set(SOURCE)
+    built = pack_bundle(declared, read_project(first, ReleaseConfig()))
+    rebuilt = verify_source(second, built.digest, (), ReleaseConfig(), declared).bundle
+    assert built.data == rebuilt.data
+    assert set(rebuilt.files) == set(SOURCE)
 
 
 def test_data_files_are_bundled_byte_for_byte(tmp_path: Path) -> None:
