@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+from waiting import TIMEOUT_S
 
 from hourglass.bls.curve import FIELD_MODULUS
 from hourglass.bls.mcl import MclBackend
@@ -97,4 +98,4 @@ def serving(server: Cerberus, tls: bool = False, port: int = 0) -> Iterator[Cerb
             yield server
         finally:
             server.stopping.set()
-            running.stop(0).wait(5)
+            running.stop(0).wait(TIMEOUT_S)

@@ -11,6 +11,7 @@ from typing import Any
 
 import aiohttp
 from aiohttp import web
+from waiting import eventually
 
 LOOPBACK = "127.0.0.1"
 
@@ -62,6 +63,13 @@ class FaultyEndpoint:
     """When the requests of the last second came."""
     healed: asyncio.Event = field(default_factory=asyncio.Event)
     """Ends every stall."""
+
+    async def until_requested(self, method: str, count: int = 1) -> None:
+        """Wait for `count` further requests of a method."""
+        expected = self.asked[method] + count
+        await eventually(
+            lambda: self.asked[method] >= expected, f"{count} more {method}", details=self.asked.copy
+        )
 
     async def answer(self, request: web.Request) -> web.Response:
         try:

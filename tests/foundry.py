@@ -4,18 +4,16 @@ import json
 import os
 import shlex
 import subprocess
-import time
 import urllib.request
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from effort import PATIENCE
 from eth_abi.abi import decode, encode
 from eth_hash.auto import keccak
+from waiting import TIMEOUT_S, eventually_blocking
 
 CONTRACTS = Path(__file__).parents[1] / "contracts"
-PATIENCE_S = 120.0 * PATIENCE
 COMPILER = {"FOUNDRY_SOLC": str(CONTRACTS / "solc"), "FOUNDRY_OFFLINE": "true"}
 """Whoever installs Foundry gets one with it, by way of the internet."""
 
@@ -44,7 +42,7 @@ class Author:
             env={**os.environ, **COMPILER},
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=2 * TIMEOUT_S,
             check=False,
         )
         assert finished.returncode == 0, finished.stdout + finished.stderr
@@ -53,10 +51,8 @@ class Author:
     def send(self, to: str, function: str, *arguments: object) -> None:
         """A transaction, mined when this returns."""
         call = {"from": self.account, "to": to, "data": _data(function, arguments)}
-        sent, until = self._ask("eth_sendTransaction", call), time.monotonic() + PATIENCE_S
-        while self._ask("eth_getTransactionReceipt", sent) is None:
-            assert time.monotonic() < until, f"{function} was not mined"
-            time.sleep(0.02)
+        sent = self._ask("eth_sendTransaction", call)
+        eventually_blocking(lambda: self._ask("eth_getTransactionReceipt", sent), f"{function} to be mined")
 
     def read(self, to: str, function: str, *arguments: object) -> Any:
         """Call a view function and return its result as an unsigned integer."""
@@ -81,7 +77,7 @@ class Author:
         asked = urllib.request.Request(
             self.rpc_url, json.dumps(question).encode(), {"Content-Type": "application/json"}
         )
-        with urllib.request.urlopen(asked, timeout=PATIENCE_S) as got:
+        with urllib.request.urlopen(asked, timeout=TIMEOUT_S) as got:
             answer = json.load(got)
         assert "result" in answer, answer
         return answer["result"]

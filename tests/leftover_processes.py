@@ -2,20 +2,16 @@
 
 import os
 import signal
-import time
 from pathlib import Path
 
-from effort import PATIENCE
-
-PATIENCE_S = 30.0 * PATIENCE
+from waiting import eventually_blocking
 
 
 def until_gone(*pids: int) -> None:
-    """Wait for the end of processes that are no children of this one. Raises AssertionError if one stays."""
-    deadline = time.monotonic() + PATIENCE_S
-    while left := [pid for pid in pids if is_there(pid)]:
-        assert time.monotonic() < deadline, left
-        time.sleep(0.02)
+    """Wait for the end of processes that are no children of this one."""
+    eventually_blocking(
+        lambda: not any(map(is_there, pids)), "processes to end", details=lambda: list(filter(is_there, pids))
+    )
 
 
 def is_there(pid: int) -> bool:
@@ -30,10 +26,8 @@ def is_there(pid: int) -> bool:
 def pause(pid: int) -> None:
     """Send SIGSTOP, and wait until every thread has stopped. Until then, the process may still answer a request."""
     os.kill(pid, signal.SIGSTOP)
-    deadline = time.monotonic() + PATIENCE_S
-    while not all(map(_is_stopped, Path(f"/proc/{pid}/task").glob("*/stat"))):
-        assert time.monotonic() < deadline, pid
-        time.sleep(0.001)
+    threads = Path(f"/proc/{pid}/task")
+    eventually_blocking(lambda: all(map(_is_stopped, threads.glob("*/stat"))), f"process {pid} to stop")
 
 
 def _is_stopped(stat: Path) -> bool:

@@ -14,6 +14,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from waiting import eventually
+
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import Contract
@@ -21,7 +23,7 @@ from hourglass.chain.create2 import FACTORY, SALT
 from hourglass.chain.transactions.storage_costs import read_storage_prices
 from hourglass.common.keccak import keccak
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
+from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 ARTIFACTS = (
@@ -136,8 +138,6 @@ async def _relay(chain: DevelopmentChain, to: Address, data: bytes) -> dict[str,
     call = {"from": sender, "to": str(to), "data": "0x" + data.hex(), "gas": hex(gas)}
     await chain.request("eth_call", call, "latest")
     tx_hash = await chain.request("eth_sendTransaction", call)
-    async with asyncio.timeout(RPC_TIMEOUT_S):
-        while (receipt := await chain.request("eth_getTransactionReceipt", tx_hash)) is None:
-            await asyncio.sleep(0.02)
+    receipt = await eventually(lambda: chain.request("eth_getTransactionReceipt", tx_hash))
     assert receipt["status"] == "0x1"
     return dict(receipt)

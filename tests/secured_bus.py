@@ -2,15 +2,16 @@
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -33,8 +34,7 @@ SET = OperatorSetId(Address(b"\x11" * 20), 1)
 ALICE, BOB, AGGREGATOR = Address(b"\xaa" * 20), Address(b"\xbb" * 20), Address(b"\x99" * 20)
 HOSTS = ("localhost", "127.0.0.1")
 EXECUTION = "00" * 32
-PATIENCE_S = 20.0 * PATIENCE
-ELECTION_S = 60.0 * PATIENCE
+ELECTION_S = TIMEOUT_S
 """Longer than servers take to agree on who leads, on the slowest machine."""
 
 
@@ -59,6 +59,17 @@ def request(verb: str = "phase") -> str:
 
 def answer(operator: Address, verb: str = "attest") -> str:
     return f"{request(verb)}.{operator.hex()}"
+
+
+@contextmanager
+def publish_timeout(bus: object, timeout_s: float) -> Iterator[None]:
+    """Shorten the timeout of a real or in-memory connection, only for the step that must time out."""
+    with pytest.MonkeyPatch.context() as patch:
+        if isinstance(bus, NatsBus):
+            patch.setattr(bus, "config", bus.config.model_copy(update={"publish_timeout_s": timeout_s}))
+        else:
+            patch.setattr(bus, "publish_timeout_s", timeout_s)
+        yield
 
 
 @asynccontextmanager
@@ -87,7 +98,7 @@ async def end(task: asyncio.Task[None]) -> None:
 
 
 async def next_of(heard: asyncio.Queue[Any]) -> tuple[str, bytes]:
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         message = await heard.get()
     return message.subject, message.data
 
@@ -121,7 +132,7 @@ class SecuredBus:
         if written.exists():
             shutil.copytree(written, host, dirs_exist_ok=True)
         settings = yaml.safe_load((host / "bus.yaml").read_text("utf-8").replace(str(written), str(host)))
-        return BusConfig.model_validate({"publish_timeout_s": 5.0 * PATIENCE, **settings["bus"], **changes})
+        return BusConfig.model_validate({"publish_timeout_s": TIMEOUT_S, **settings["bus"], **changes})
 
     async def connect(self, member: BusMember, **changes: Any) -> NatsBus:
         """Be this node."""

@@ -1,17 +1,14 @@
 """A collector of traces: takes OTLP over HTTP as the real ones do, and keeps it."""
 
-import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 from aiohttp import web
-from effort import PATIENCE
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
+from waiting import eventually
 from web_server import listening
-
-PATIENCE_S = 30.0 * PATIENCE
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,10 +60,8 @@ class Collector:
         return [one for one in self.spans if one.name == name]
 
     async def until(self, name: str, count: int = 1) -> list[Told]:
-        """Wait for so many spans of a name. Raises TimeoutError."""
-        async with asyncio.timeout(PATIENCE_S):
-            while len(self.named(name)) < count:
-                await asyncio.sleep(0.02)
+        """Wait for so many spans of a name."""
+        await eventually(lambda: len(self.named(name)) >= count, f"{count} spans named {name}")
         return self.named(name)
 
 

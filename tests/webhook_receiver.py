@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from aiohttp import web
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 from web_server import listening
 
 TOKEN = "a token that nobody may see"
@@ -38,7 +38,7 @@ class Pager:
             self._news.notify_all()
         return web.Response(status=status)
 
-    async def until(self, holds: Callable[["Pager"], bool], patience_s: float = 60 * PATIENCE) -> None:
+    async def until(self, holds: Callable[["Pager"], bool], patience_s: float = TIMEOUT_S) -> None:
         """Wait for it. Raises TimeoutError."""
         async with asyncio.timeout(patience_s), self._news:
             await self._news.wait_for(lambda: holds(self))

@@ -1,8 +1,7 @@
 """However much an aggregator has to tell, its work goes on meanwhile."""
 
-import asyncio
-
 from aiohttp import ClientSession
+from waiting import eventually
 
 from hourglass.devtools.bench.console import largest_execution_pages, measure_loop_stalls, steps
 from hourglass.devtools.bench.largest_execution import add_largest_execution
@@ -15,8 +14,7 @@ PIECES = 10
 
 async def test_no_request_stops_the_node_for_long_though_64_phases_depend_on_all_earlier_ones() -> None:
     async with memory_network(steps) as network, ClientSession() as visitor:
-        while not any(one.head for one in network.aggregator_nodes):
-            await asyncio.sleep(0.01)
+        await eventually(lambda: any(one.head for one in network.aggregator_nodes))
         (node,) = network.aggregator_nodes
         execution = add_largest_execution(node, OPERATORS)
         home, longest, whole = f"http://127.0.0.1:{node.port}/", 0.0, 0.0

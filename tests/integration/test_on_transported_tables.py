@@ -4,9 +4,10 @@ import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 from random import Random
+from typing import Any
 
-from effort import PATIENCE
 from transported_tables import SET, Member, Transported, keys
+from waiting import eventually
 
 from agent import node as agent_node
 from agent.handlers import Handlers
@@ -90,13 +91,13 @@ async def test_a_phase_ends_by_the_table_that_it_pinned_though_the_set_changed_m
         )
         await world.transport(staleness_s=3_600)
         may_go_on.set()
-        async with asyncio.timeout(30 * PATIENCE):
-            while True:
-                view = await chain.phase(execution, PhaseIndex(0))
-                assert view is not None
-                if view.status is not PhaseStatus.ACTIVE:
-                    break
-                await asyncio.sleep(0.05)
+
+        async def ended_phase() -> Any:
+            view = await chain.phase(execution, PhaseIndex(0))
+            assert view is not None
+            return None if view.status is PhaseStatus.ACTIVE else view
+
+        view = await eventually(ended_phase)
         for node in nodes:
             node.cancel()
         assert (view.status, view.result) == (PhaseStatus.COMPLETED, b"AGREED")

@@ -7,9 +7,10 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
-from effort import PATIENCE
 from faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from pacing import skip_time
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S
 
 from agent.chain_reads import MAX_READS, ChainReads
 from agent.read_point import ReadBlock, ReadPoint
@@ -45,7 +46,7 @@ async def _reading(
             )
             async with EvmChain.connect(config) as chain:
 
-                def at(moment: ReadBlock, timeout_s: float = 10.0 * PATIENCE) -> ChainReader:
+                def at(moment: ReadBlock, timeout_s: float = TIMEOUT_S) -> ChainReader:
                     until = asyncio.get_running_loop().time() + timeout_s
                     return ChainReader(moment.block, moment.time, ChainReads(ReadPoint(chain, moment), until))
 
@@ -88,13 +89,16 @@ async def test_a_block_that_the_endpoint_has_yet_to_hear_of_is_waited_for(readin
         newest = await now(world)
         endpoint.lag = 1
         balance = asyncio.create_task(at(newest).balance(world.admin.address))
-        await asyncio.sleep(0.7)
+        await endpoint.until_requested("eth_getBlockByNumber", 2)
         assert not balance.done()
         endpoint.lag = 0
         assert await balance > 0
         endpoint.lag = 1
+        balance = asyncio.create_task(at(newest).balance(world.admin.address))
+        await endpoint.until_requested("eth_getBlockByNumber", 2)
+        skip_time(TIMEOUT_S)
         with pytest.raises(ChainReadError) as error:
-            await at(newest, timeout_s=2.0).balance(world.admin.address)
+            await balance
         assert error.value.reason is Reason.ENDPOINT_LAGS
 
 

@@ -1,15 +1,16 @@
 """An author edits a handler while agents run: some take it up at once, the others say that their code is old."""
 
 import asyncio
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 import samples
-from effort import PATIENCE
+from pacing import record_calls, until_more
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually
 
+from agent.performers import code_files
 from agent.performers.code_files import NOT_RELOADED, OUTDATED, RELOADED, CodeFiles
 from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
@@ -26,6 +27,7 @@ wf = Workflow("edited")
 @wf.immediate(operator_set=1, threshold="66.67%", timeout=60)
 async def answer(ctx: Context) -> bytes:
     while ctx.payload and not os.path.exists(ctx.payload):
+        open(ctx.payload + b".begun", "w").close()
         await asyncio.sleep(0.05)
     return ANSWER
 """
@@ -52,13 +54,7 @@ async def answer_of(performer: PythonPerformer, waits_for: Path | str = "") -> b
     asked = PerformerCall(
         definition, *slot, str(waits_for).encode(), (), None, samples.OPERATORS[0], ChainTime(0)
     )
-    return await performer.perform(asked, 30 * PATIENCE)
-
-
-async def until(holds: Callable[[], Any]) -> None:
-    async with asyncio.timeout(20 * PATIENCE):
-        while not holds():
-            await asyncio.sleep(0.05)
+    return await performer.perform(asked, TIMEOUT_S)
 
 
 def said(logged: list[Any]) -> list[Any]:
@@ -78,9 +74,9 @@ async def test_an_edited_module_is_at_work_at_once_and_what_had_begun_ends_with_
         with capture_logs() as logged:
             async with CodeFiles(reload=True).watch_source_files([performer]), asyncio.TaskGroup() as group:
                 begun = group.create_task(answer_of(performer, gate := author.folder / "gate"))
-                await asyncio.sleep(0.1)
+                await eventually(gate.with_suffix(".begun").exists)
                 author.answers(b"new")
-                await until(lambda: [one for one in logged if one["event"] == RELOADED])
+                await eventually(lambda: [one for one in logged if one["event"] == RELOADED])
                 assert await answer_of(performer) == b"new"
                 assert not begun.done()
                 gate.touch()
@@ -97,7 +93,7 @@ async def test_a_mistake_is_told_with_its_line_and_the_old_code_goes_on_until_it
         with capture_logs() as logged:
 
             async def told(number: int) -> Any:
-                await until(lambda: len(said(logged)) == number)
+                await eventually(lambda: len(said(logged)) == number)
                 return said(logged)[-1]
 
             author.workflow(SOURCE.replace("from helper", "from missing"))
@@ -105,13 +101,13 @@ async def test_a_mistake_is_told_with_its_line_and_the_old_code_goes_on_until_it
             assert first["event"] == NOT_RELOADED
             assert "edited.py, line 4: ModuleNotFoundError: No module named 'missing'" in first["detail"]
             assert await answer_of(performer) == b"old"
-            await until(lambda: files.changed)
+            await eventually(lambda: files.changed)
             (author.folder / "missing.py").write_text("ANSWER = b'found'\nthis is no Python", "utf-8")
             assert "missing.py, line 2: SyntaxError: invalid syntax" in (await told(2))["detail"]
             (author.folder / "missing.py").write_text("ANSWER = b'found'", "utf-8")
             assert (await told(3))["event"] == RELOADED
             assert await answer_of(performer) == b"found"
-            await until(lambda: not files.changed)
+            await eventually(lambda: not files.changed)
 
 
 async def test_a_change_of_the_definition_is_told(author: Author) -> None:
@@ -120,7 +116,7 @@ async def test_a_change_of_the_definition_is_told(author: Author) -> None:
         with capture_logs() as logged:
             async with CodeFiles(reload=True).watch_source_files([performer]):
                 author.workflow(SOURCE.replace("timeout=60", "timeout=61"))
-                await until(lambda: logged)
+                await eventually(lambda: logged)
         assert logged[0]["redefined"] == [spec]
 
 
@@ -133,10 +129,10 @@ async def test_who_does_not_reload_says_that_its_code_is_old(
         with capture_logs() as logged:
             async with files.watch_source_files([performer]):
                 author.answers(b"new")
-                await until(lambda: files.changed)
+                await eventually(lambda: files.changed)
                 assert files.changed == (f"{author.folder}/helper.py",)
                 assert await answer_of(performer) == b"old"
-                await asyncio.sleep(0.2)
+                await until_more(record_calls(monkeypatch, code_files, "hash_files"), 3)
                 author.answers(b"old")
-                await until(lambda: not files.changed)
+                await eventually(lambda: not files.changed)
     assert [one["event"] for one in logged] == [OUTDATED]

@@ -15,7 +15,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import samples
 from aiohttp import web
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 
 from agent.chain_reads import MAX_BYTES, MAX_CONCURRENT_READS, ChainReads
 from agent.checks import ChainSnapshot, Identity
@@ -159,7 +159,7 @@ async def test_busy_creator_delays_neither_the_agent_nor_another_creator() -> No
         await finish.wait()
         return {"result": "0x"}
 
-    async with clients(slow) as (agent, creator, other), asyncio.timeout(20):
+    async with clients(slow) as (agent, creator, other), asyncio.timeout(TIMEOUT_S):
         head = await agent.head()
         calls = asyncio.gather(*(creator.call_at_block(TARGET, b"", head) for _ in range(120)))
         await is_full.wait()
@@ -207,7 +207,7 @@ def kept_by(rpc: Any) -> int:
 @pytest.mark.parametrize("scheme", ["http", "ws", "ipc"])
 async def test_abandoned_reads_keep_their_slots_and_are_charged(scheme: str) -> None:
     answer, is_requested, finish = held_answer(size := 10_000)
-    async with clients(answer, scheme=scheme) as (_, creator, _), asyncio.timeout(20):
+    async with clients(answer, scheme=scheme) as (_, creator, _), asyncio.timeout(TIMEOUT_S):
         head = await creator.head()
         charge = creator.rpc.budget.charge = AsyncMock()
         for _ in range(MAX_CONCURRENT_REQUESTS + 5):
@@ -226,7 +226,7 @@ async def test_abandoned_reads_keep_their_slots_and_are_charged(scheme: str) -> 
 @pytest.mark.parametrize("scheme", ["ws", "ipc"])
 async def test_response_after_a_timeout_is_charged_and_not_kept(scheme: str) -> None:
     answer, _, finish = held_answer(size := 10_000)
-    async with clients(answer, scheme=scheme) as (agent, creator, _), asyncio.timeout(20):
+    async with clients(answer, scheme=scheme) as (agent, creator, _), asyncio.timeout(TIMEOUT_S):
         charge = creator.rpc.budget.charge = AsyncMock()
         for chain, socket in ((agent, agent.rpc), (creator, creator.rpc.rpc)):
             head = await chain.head()
@@ -246,7 +246,7 @@ async def test_response_after_a_timeout_is_charged_and_not_kept(scheme: str) -> 
 @pytest.mark.parametrize("scheme", ["http", "ws"])
 async def test_disconnected_creator_s_reads_fail_and_do_not_reconnect(scheme: str) -> None:
     answer, is_requested, finish = held_answer(0)
-    async with endpoint(answer, scheme) as url, asyncio.timeout(30 * PATIENCE):
+    async with endpoint(answer, scheme) as url, asyncio.timeout(TIMEOUT_S):
         config = ConnectionConfig.model_validate({"rpc_url": url, "chain_id": 31337})
         async with aclosing(Host(HostSettings(chain=config, chain_reads_per_second=100))) as host:
             creator = EvmChain(HostedRpc(url, lambda: host), samples.CHAIN_ID, samples.MACHINE, Mock())
@@ -281,7 +281,7 @@ def test_error_from_a_host_equals_the_endpoints(error: Exception) -> None:
 async def handler_reads(chain: EvmChain) -> ChainReads:
     head = await chain.head()
     point = ReadPoint(chain, ReadBlock(head.number, head.timestamp))
-    return ChainReads(point, asyncio.get_running_loop().time() + 20)
+    return ChainReads(point, asyncio.get_running_loop().time() + TIMEOUT_S)
 
 
 async def test_reads_stop_once_the_byte_limit_is_spent() -> None:

@@ -29,6 +29,7 @@ from aiohttp.test_utils import RawTestServer
 from guides import blocks
 from performer_work import phase, task
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually
 
 from agent.checks import ChainSnapshot, Rejection
 from agent.egress.config import EgressConfig
@@ -182,6 +183,7 @@ async def test_a_corrupt_tls_record_does_not_end_a_body(world: World) -> None:
     async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n49")
+        # Real time: the server is slow, so that the corrupt record arrives after the start of the body.
         await asyncio.sleep(0.1)
         os.write(writer.get_extra_info("socket").fileno(), b"\x17\x03\x03\x00\x20" + bytes(32))
         writer.transport.abort()
@@ -269,8 +271,7 @@ async def test_large_request_is_refused(world: World, size: int) -> None:
 
 async def stall(request: web.BaseRequest) -> web.Response:
     """Respond only after the client has disconnected."""
-    while request.transport is not None:
-        await asyncio.sleep(0.01)
+    await eventually(lambda: request.transport is None)
     return web.Response()
 
 
@@ -291,8 +292,7 @@ async def test_releases_share_their_authors_concurrency_limit(world: World) -> N
     first, second = (client_of(Egress(HOSTS, [], gateway)) for _ in range(2))
     world.replies = [stall]
     holding = asyncio.create_task(first.get(world.url()))
-    while not world.seen:
-        await asyncio.sleep(0.01)
+    await eventually(lambda: world.seen)
     with pytest.raises(httpx.TimeoutException):
         await second.get(world.url(), timeout=0.05)
     assert (await world.client().get(world.url())).text == "2"  # another author
@@ -763,7 +763,7 @@ async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: 
         world.replies = [web.Response(text=VALUE)]
         assert await observe(performer, world.url()) == KEY.encode()
         assert world.seen[0].headers["X-API-Key"] == VALUE
-        assert await performer.perform(task(world.url().encode()), 60) == b"2"
+        assert await performer.perform(task(world.url().encode()), TIMEOUT_S) == b"2"
         with pytest.raises(HandlerError) as raised:
             await observe(performer, world.url("undeclared.test"))
         assert raised.value.reason is Reason.HOST_NOT_DECLARED
@@ -779,9 +779,11 @@ async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: 
 
         world.replies = [respond_once_stalled] * 2
         assert await observe(performer, world.url(), index=1) == b"done"
-        async with asyncio.timeout(20):
-            while stalled.result().transport is not None:  # the abandoned request ends with its handler
-                await asyncio.sleep(0.01)
+        await eventually(
+            lambda: stalled.result().transport is None,
+            "the abandoned request to end with its handler",
+            timeout_s=TIMEOUT_S / 3,
+        )
 
 
 async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> None:

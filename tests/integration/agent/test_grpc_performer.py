@@ -9,9 +9,12 @@ from typing import Any
 
 import pytest
 import samples
+from closed_port import CLOSED_ADDRESS
 from effort import PATIENCE
 from foreign_performer import foreign_performer
+from pacing import record_calls, skip_time, until_more
 from performer_work import TASK_HASH, phase, task, word
+from waiting import TIMEOUT_S, eventually
 
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import MAX_MESSAGE_BYTES, MAX_RETRIES, GrpcPerformer
@@ -25,7 +28,6 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import TickValue
 
 Open = Callable[..., Any]
-TIMEOUT_S = 10.0 * PATIENCE
 TLS = Path(__file__).parents[2] / "tls"
 
 
@@ -114,7 +116,7 @@ async def test_it_is_told_to_start_once_for_each_connection() -> None:
             async with GrpcPerformer.open(config) as performer:
                 for _ in range(3):
                     await performer.perform(task(b"x"), TIMEOUT_S)
-                    await asyncio.sleep(0.01)
+                    skip_time(config.health_interval_s * 10)
                 assert await performer.perform(task(b"synced"), TIMEOUT_S) == str(connections).encode()
 
 
@@ -124,9 +126,11 @@ async def test_one_that_takes_longer_to_start_than_work_waits_is_told_once_and_t
     with foreign_performer(SYNC_S="3") as (where, _):
         performer = await connect(where, patience_s=1.0)
         assert (await refused(performer, task(b"abc"))).reason is Reason.PERFORMER_UNREACHABLE
-        async with asyncio.timeout(TIMEOUT_S):
-            while await performer.probe() is not None:
-                await asyncio.sleep(0.1)
+
+        async def is_serving() -> bool:
+            return await performer.probe() is None
+
+        await eventually(is_serving)
         assert await performer.perform(task(b"synced"), TIMEOUT_S) == b"1"
 
 
@@ -212,8 +216,8 @@ async def test_work_of_more_than_ten_seconds_is_done_once(address: str, connect:
 async def test_giving_up_reaches_the_call(address: str, connect: Open) -> None:
     performer = await connect(address)
     await performer.perform(task(b"x"), TIMEOUT_S)
-    asked = asyncio.create_task(performer.perform(task(b"sleep 5"), 60))
-    await asyncio.sleep(0.2)
+    asked = asyncio.create_task(performer.perform(task(b"sleep 5"), TIMEOUT_S))
+    await eventually(lambda: performer.is_busy)
     asked.cancel()
     with pytest.raises(asyncio.CancelledError):
         await asked
@@ -224,13 +228,13 @@ async def test_giving_up_reaches_the_call(address: str, connect: Open) -> None:
 
 
 async def test_nobody_there_is_said_so_in_time(connect: Open) -> None:
-    performer = await connect(f"127.0.0.1:{await free_port()}")
+    performer = await connect(CLOSED_ADDRESS)
     error = await refused(performer, task(b"x"), timeout_s=0.7)
     assert error.reason is Reason.PERFORMER_UNREACHABLE
 
 
 async def test_whoever_asked_is_told_long_before_the_time_is_over(connect: Open) -> None:
-    performer = await connect(f"127.0.0.1:{await free_port()}", patience_s=0.3)
+    performer = await connect(CLOSED_ADDRESS, patience_s=0.3)
     async with asyncio.timeout(TIMEOUT_S):
         error = await refused(performer, task(b"x"), timeout_s=600)
     assert error.reason is Reason.PERFORMER_UNREACHABLE
@@ -239,19 +243,23 @@ async def test_whoever_asked_is_told_long_before_the_time_is_over(connect: Open)
 async def test_a_performer_that_does_not_serve_is_not_asked(connect: Open) -> None:
     with foreign_performer(HEALTH="2") as (where, _):
         performer = await connect(where)
-        async with asyncio.timeout(TIMEOUT_S):
-            while "NOT_SERVING" not in (await performer.probe() or ""):
-                await asyncio.sleep(0.05)
+
+        async def is_not_serving() -> bool:
+            return "NOT_SERVING" in (await performer.probe() or "")
+
+        await eventually(is_not_serving)
         error = await refused(performer, task(b"x"), timeout_s=0.7 * PATIENCE)
     assert error.reason is Reason.PERFORMER_UNREACHABLE
     assert "NOT_SERVING" in error.detail
 
 
-async def test_work_waits_for_a_performer_that_is_still_coming_up(connect: Open) -> None:
+async def test_work_waits_for_a_performer_that_is_still_coming_up(
+    connect: Open, monkeypatch: pytest.MonkeyPatch
+) -> None:
     where = f"127.0.0.1:{await free_port()}"
     performer = await connect(where)
     asked = asyncio.create_task(performer.perform(task(b"ab"), TIMEOUT_S))
-    await asyncio.sleep(0.5)
+    await until_more(record_calls(monkeypatch, GrpcPerformer, "probe"), 2)
     with foreign_performer(where):
         assert await asked == b"ba"
 
@@ -282,7 +290,7 @@ async def test_a_call_that_ends_its_performer_each_time_is_not_repeated_for_ever
     with foreign_performer() as (where, _):
         performer = await connect(where, idempotent=True)
         work = task(b"fail UNAVAILABLE", execution_id=ExecutionId(b"\xf2" * 32))
-        assert (await refused(performer, work, timeout_s=20)).reason is Reason.PERFORMER_CRASHED
+        assert (await refused(performer, work, timeout_s=TIMEOUT_S)).reason is Reason.PERFORMER_CRASHED
         counted = replace(work, payload=b"count")
         assert await performer.perform(counted, TIMEOUT_S) == str(1 + MAX_RETRIES + 1).encode()
 
@@ -306,7 +314,7 @@ async def test_a_performer_elsewhere_shows_its_certificate(
 
 @pytest.mark.parametrize("file", [Path("nowhere.pem"), TLS / "localhost.key"])
 async def test_a_file_without_certificates_is_named(file: Path) -> None:
-    config = PerformerConfig(address="localhost:1", ca_file=file)
+    config = PerformerConfig(address=CLOSED_ADDRESS, ca_file=file)
     with pytest.raises(ConfigError, match=file.name):
         async with GrpcPerformer.open(config):
             pass

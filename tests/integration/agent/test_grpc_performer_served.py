@@ -8,8 +8,8 @@ from typing import Any
 
 import grpc
 import pytest
-from effort import PATIENCE
 from performer_work import TASK_HASH, phase, task, word
+from waiting import TIMEOUT_S, eventually
 
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import EXECUTE_TASK, HEALTH, GrpcPerformer, build_task_request
@@ -43,7 +43,7 @@ async def answer(task) -> bytes:
         case b"sleep":
             try:
                 open(task.payload.partition(b" ")[2] + b".begun", "w").close()
-                await asyncio.sleep(60)
+                await asyncio.sleep(3600)
             except asyncio.CancelledError:
                 open(task.payload.partition(b" ")[2], "w").close()
                 raise
@@ -86,7 +86,7 @@ async def python(spec: str) -> AsyncIterator[PythonPerformer]:
 
 @pytest.fixture
 async def port(python: PythonPerformer) -> AsyncIterator[int]:
-    async with serve_performer(python, "127.0.0.1:0", 30) as where:
+    async with serve_performer(python, "127.0.0.1:0", 3 * TIMEOUT_S) as where:
         yield where
 
 
@@ -99,14 +99,12 @@ async def performer(port: int) -> AsyncIterator[GrpcPerformer]:
 async def ask(channel: grpc.aio.Channel, method: str, request: bytes) -> bytes:
     """As a client does that knows nothing but the bytes."""
     call: Any = channel.unary_unary(method)
-    answer: bytes = await call(request, timeout=5 * PATIENCE)
+    answer: bytes = await call(request, timeout=TIMEOUT_S)
     return answer
 
 
 async def until_there(mark: Path) -> None:
-    async with asyncio.timeout(10 * PATIENCE):
-        while not await asyncio.to_thread(mark.exists):
-            await asyncio.sleep(0.02)
+    await eventually(mark.exists, str(mark))
 
 
 async def reason_of(performer: GrpcPerformer, payload: bytes, timeout_s: float = 10) -> HandlerError:
@@ -140,30 +138,32 @@ async def test_a_refusal_crosses_with_its_reason(performer: GrpcPerformer) -> No
     assert (await reason_of(performer, b"none")).reason is Reason.HANDLER_WRONG_TYPE
     assert (await reason_of(performer, b"large")).reason is Reason.RESULT_TOO_LARGE
     assert (await reason_of(performer, b"die")).reason is Reason.PERFORMER_CRASHED
-    assert await performer.perform(task(b"abc"), 10) == b"ABC"
+    assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"ABC"
 
 
 async def test_a_phase_of_another_workflow_is_unknown(performer: GrpcPerformer) -> None:
     with pytest.raises(HandlerError) as caught:
-        await performer.perform(phase(), 10)
+        await performer.perform(phase(), TIMEOUT_S)
     assert caught.value.reason is Reason.UNKNOWN_WORKFLOW
 
 
 async def test_a_caller_that_gives_up_ends_the_handler(performer: GrpcPerformer, tmp_path: Path) -> None:
-    await performer.perform(task(b"x"), 10 * PATIENCE)  # connects
-    for name, timeout_s in (("deadline", 1.5 * PATIENCE), ("cancelled", 30 * PATIENCE)):
-        mark = tmp_path / name
-        asked = asyncio.create_task(performer.perform(task(b"sleep " + str(mark).encode()), timeout_s))
-        if name == "deadline":
-            with pytest.raises(HandlerError) as caught:
-                await asked
-            assert caught.value.reason is Reason.HANDLER_TIMED_OUT
-        else:
-            await until_there(mark.with_suffix(".begun"))
-            asked.cancel()
-            with pytest.raises(asyncio.CancelledError):
-                await asked
-        await until_there(mark)
+    await performer.perform(task(b"x"), TIMEOUT_S)  # connects
+    expired, cancelled, timeout_s = tmp_path / "expired", tmp_path / "cancelled", 0.5
+    # On a slow machine, a deadline can pass before the handler has begun.
+    while not expired.with_suffix(".begun").exists():
+        with pytest.raises(HandlerError) as caught:
+            await performer.perform(task(b"sleep " + bytes(expired)), timeout_s)
+        assert caught.value.reason is Reason.HANDLER_TIMED_OUT
+        timeout_s *= 2
+    await until_there(expired)
+
+    asked = asyncio.create_task(performer.perform(task(b"sleep " + bytes(cancelled)), 3 * TIMEOUT_S))
+    await until_there(cancelled.with_suffix(".begun"))
+    asked.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await asked
+    await until_there(cancelled)
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from effort import PATIENCE
 from foreign_performer import command
 from performer_work import phase, task
+from waiting import TIMEOUT_S, eventually
 
 from agent.performers.command import WRAPPER_SCRIPT
 from agent.performers.config import PerformerConfig
@@ -24,7 +24,6 @@ from hourglass.testing.nats_server import free_port
 from hourglass.workflow.identifiers import Address
 
 OPERATOR = Address(b"\x0a" * 20)
-PATIENCE_S = 20.0 * PATIENCE
 Start = Callable[..., Any]
 
 
@@ -40,7 +39,7 @@ async def start(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Start]:
                     "address": address,
                     "command": command(address),
                     "health_interval_s": 0.1,
-                    "patience_s": PATIENCE_S,
+                    "patience_s": TIMEOUT_S,
                     **settings,
                 }
             )
@@ -70,12 +69,6 @@ async def listens(address: str) -> bool:
     return True
 
 
-async def until(condition: Callable[[], Any]) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while not await condition():
-            await asyncio.sleep(0.05)
-
-
 async def said(words: str, capsys: pytest.CaptureFixture[str]) -> str:
     """All that is logged until these words are."""
     heard = ""
@@ -85,15 +78,15 @@ async def said(words: str, capsys: pytest.CaptureFixture[str]) -> str:
         heard += capsys.readouterr().out
         return words in heard
 
-    await until(is_there)
+    await eventually(is_there)
     return heard
 
 
 async def test_it_serves_tasks_and_phases_as_soon_as_it_is_up(start: Start) -> None:
     performer = await start()
     results = (
-        await performer.perform(task(b"abc"), PATIENCE_S),
-        await performer.perform(phase(), PATIENCE_S),
+        await performer.perform(task(b"abc"), TIMEOUT_S),
+        await performer.perform(phase(), TIMEOUT_S),
     )
     assert results == (b"cba", b"payload by phase")
 
@@ -101,15 +94,15 @@ async def test_it_serves_tasks_and_phases_as_soon_as_it_is_up(start: Start) -> N
 async def test_killed_while_it_works_it_comes_back_and_the_reason_is_told(start: Start) -> None:
     performer = await start()
     with pytest.raises(HandlerError) as caught:
-        await performer.perform(task(b"crash"), PATIENCE_S)
+        await performer.perform(task(b"crash"), TIMEOUT_S)
     assert caught.value.reason is Reason.PERFORMER_CRASHED
-    assert await performer.perform(task(b"abc"), PATIENCE_S) == b"cba"
+    assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
 
 
 async def test_killed_while_it_works_it_is_asked_again_if_it_may_be(start: Start, tmp_path: Path) -> None:
     performer = await start(idempotent=True)
     dying = task(b"crash-once " + str(tmp_path / "mark").encode())
-    assert await performer.perform(dying, PATIENCE_S) == dying.payload[::-1]
+    assert await performer.perform(dying, TIMEOUT_S) == dying.payload[::-1]
 
 
 async def test_one_that_never_serves_is_started_again_and_work_is_told_why(
@@ -126,7 +119,7 @@ async def test_one_that_never_serves_is_started_again_and_work_is_told_why(
     async def twice() -> bool:
         return starts.exists() and len(starts.read_text()) >= 2
 
-    await until(twice)
+    await eventually(twice)
     assert "did not serve within" in capsys.readouterr().out
 
 
@@ -140,28 +133,33 @@ async def test_a_command_that_does_not_exist_is_named(
 
 
 async def test_the_end_of_one_is_noticed_at_once_whatever_it_leaves_behind(
-    start: Start, capsys: pytest.CaptureFixture[str]
+    start: Start, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    await start(command=("sh", "-c", "echo it goes; setsid sleep 30 & exit 3"))
-    assert "it goes" in await said("The process ended with exit code 3.", capsys)
+    (hold := tmp_path / "hold").touch()
+    leftover = f"while [ -e {hold} ]; do sleep 1; done"
+    try:
+        await start(command=("sh", "-c", 'echo it goes; setsid sh -c "$0" & exit 3', leftover))
+        assert "it goes" in await said("The process ended with exit code 3.", capsys)
+    finally:
+        hold.unlink()
 
 
 async def test_where_no_process_can_be_started_it_is_tried_again(
     start: Start, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     performer = await start()
-    assert await performer.perform(task(b"abc"), PATIENCE_S) == b"cba"
+    assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
     with monkeypatch.context() as without_python:
         without_python.setattr(sys, "executable", "/nowhere/python")
         with pytest.raises(HandlerError):
-            await performer.perform(task(b"crash"), PATIENCE_S)
+            await performer.perform(task(b"crash"), TIMEOUT_S)
         await said("No such file", capsys)
-    assert await performer.perform(task(b"abc"), PATIENCE_S) == b"cba"
+    assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
 
 
 async def test_one_that_stops_to_answer_is_killed_and_started_again(start: Start) -> None:
     performer = await start(unhealthy_after=2)
-    pid = int(await performer.perform(task(b"pid"), PATIENCE_S))
+    pid = int(await performer.perform(task(b"pid"), TIMEOUT_S))
     os.kill(pid, signal.SIGSTOP)
 
     async def another() -> bool:
@@ -170,7 +168,7 @@ async def test_one_that_stops_to_answer_is_killed_and_started_again(start: Start
         except HandlerError:
             return False
 
-    await until(another)
+    await eventually(another)
     with pytest.raises(ProcessLookupError):
         os.kill(pid, 0)
 
@@ -188,17 +186,17 @@ async def test_one_that_talks_nonsense_about_its_health_is_started_again_and_end
 
 async def test_one_that_is_too_busy_to_say_that_it_is_well_is_left_to_its_work(start: Start) -> None:
     performer = await start(unhealthy_after=1, environment={"WORKERS": "1"})
-    pid = await performer.perform(task(b"pid"), PATIENCE_S)
+    pid = await performer.perform(task(b"pid"), TIMEOUT_S)
     # Longer than a health check may take, which has to wait for the only thread.
-    assert await performer.perform(task(b"sleep 2.6"), PATIENCE_S) == b"6.2 peels"
-    assert await performer.perform(task(b"pid"), PATIENCE_S) == pid
+    assert await performer.perform(task(b"sleep 2.6"), TIMEOUT_S) == b"6.2 peels"
+    assert await performer.perform(task(b"pid"), TIMEOUT_S) == pid
 
 
 async def test_it_ends_with_the_agent() -> None:
     address = f"127.0.0.1:{await free_port()}"
-    config = PerformerConfig(address=address, command=command(address), patience_s=PATIENCE_S)
+    config = PerformerConfig(address=address, command=command(address), patience_s=TIMEOUT_S)
     async with running(config) as performer:
-        await performer.perform(task(b"abc"), PATIENCE_S)
+        await performer.perform(task(b"abc"), TIMEOUT_S)
     assert not await listens(address)
 
 
@@ -208,10 +206,10 @@ async def test_it_ends_even_if_the_agent_is_killed() -> None:
     leash = await asyncio.create_subprocess_exec(
         sys.executable, str(WRAPPER_SCRIPT), *command(address), stdin=asyncio.subprocess.PIPE
     )
-    await until(lambda: listens(address))
+    await eventually(lambda: listens(address))
     assert leash.stdin is not None
     leash.stdin.close()
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         assert await leash.wait() == 128 + signal.SIGTERM
     assert not await listens(address)
 
@@ -221,6 +219,6 @@ async def test_it_sees_none_of_the_agent_s_own_environment(
 ) -> None:
     monkeypatch.setenv("OPERATOR_SECRET", "0x1234")
     performer = await start(environment={"L1_RPC_URL": "http://127.0.0.1:8545"})
-    seen = (await performer.perform(task(b"environment"), PATIENCE_S)).decode().split(",")
+    seen = (await performer.perform(task(b"environment"), TIMEOUT_S)).decode().split(",")
     assert "L1_RPC_URL" in seen
     assert "OPERATOR_SECRET" not in seen

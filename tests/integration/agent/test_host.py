@@ -5,7 +5,7 @@ import errno
 import os
 import signal
 import ssl
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from math import inf
@@ -16,8 +16,8 @@ from unittest.mock import Mock
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
-from effort import PATIENCE
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually
 
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress
@@ -91,11 +91,6 @@ async def process_of(host: Host) -> asyncio.subprocess.Process:
         return running.process
 
 
-async def until(holds: Callable[[], object]) -> None:
-    while not holds():
-        await asyncio.sleep(0.01)
-
-
 def is_paused(pid: int) -> bool:
     return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] == b"T"
 
@@ -138,7 +133,7 @@ async def test_host_that_can_no_longer_be_measured_is_given_up(monkeypatch: pyte
     running = Mock(pid=os.getpid(), returncode=None, wait=asyncio.Event().wait)
     host = HostProcess(running, Mock(), Mock(), ready)
     host._reading = asyncio.Future()
-    async with asyncio.timeout(2 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         assert "cannot measure" in await host.supervise(quota.Quota())
 
 
@@ -154,6 +149,7 @@ async def test_spent_budget_stops_parsing_only_for_its_owner(
                 for _ in range(100):
                     writer.write(b"1\r\na\r\n" * 10)
                 await writer.drain()
+                # Real time: the pause sets the rate of the flood.
                 await asyncio.sleep(0.001)
         writer.transport.abort()
 
@@ -166,10 +162,10 @@ async def test_spent_budget_stops_parsing_only_for_its_owner(
     # The agent's own account has the same share. This test is about the host's.
     spent.supervisor._account = other.supervisor._account
     server = await asyncio.start_server(send_tiny_records, "127.0.0.1", 0, ssl=tls)
-    async with server, asyncio.timeout(30 * PATIENCE):
+    async with server, asyncio.timeout(TIMEOUT_S):
         pid = (await process_of(spent)).pid
         flooded = asyncio.create_task(get(spent, f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}/"))
-        await until(lambda: is_paused(pid))
+        await eventually(lambda: is_paused(pid))
         # Not even a malformed request is parsed.
         malformed = asyncio.create_task(get(spent, "no URL"))
         assert await get(other, world.url) == KEY.encode()
@@ -189,7 +185,7 @@ async def test_host_that_ends_costs_only_its_calls_in_flight(
     async def stall(host: Host) -> tuple[asyncio.Task[bytes | str], web.BaseRequest]:
         return asyncio.create_task(get(host, f"{world.url}/stall")), await world.stalled.get()
 
-    async with asyncio.timeout(30 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         bystander, request = await stall(other)
         # Only the host reads the second value, and the file has the first one again before the host dies.
         first = await process_of(host)
@@ -225,7 +221,7 @@ async def test_host_that_ends_costs_only_its_calls_in_flight(
         await assert_downloads_work(other, world)
         assert not bystander.done()
         bystander.cancel()
-        await until(lambda: request.transport is None)
+        await eventually(lambda: request.transport is None)
         idle = await process_of(other)
         other.supervisor.stop_if_idle(inf)
         assert await idle.wait() == -signal.SIGKILL
@@ -235,7 +231,7 @@ async def test_host_that_ends_costs_only_its_calls_in_flight(
 async def test_hosts_of_earlier_and_new_settings_scrub_each_others_secrets(world: World) -> None:
     histories, other_file = SharedHistories(), world.file.with_name("other")
     other_file.write_text("sk-other-7Gh3Kd92Lp")
-    async with asyncio.timeout(30 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         earlier = world.host(histories)
         await get(earlier, world.url)
         new = world.host(histories, secrets={"KEY": {"file": other_file, "hosts": ["127.0.0.1"]}})

@@ -14,12 +14,15 @@ import pytest
 import samples
 from effort import PATIENCE
 from eth_hash.auto import keccak
+from pacing import skip_time, until_more
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually
 
 from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
 from agent.performers.python_worker import THREADS
 from hourglass.cli.common.exit_codes import Exit, exit_code
+from hourglass.devtools.bench.console import measure_loop_stalls
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import SeenEvent
@@ -36,8 +39,6 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import TickValue
 from hourglass.workflow.trigger_conditions import FilteredEvent
 from hourglass.workflow.triggers import any_of, at_time
-
-TIMEOUT_S = 10 * PATIENCE
 
 WORKFLOW = """
 import asyncio, os, time
@@ -77,6 +78,7 @@ async def sleeps(ctx: Context) -> int:
 
 @wf.immediate(**common)
 async def spins(ctx: Context) -> int:
+    print("spinning", flush=True)
     time.sleep(3600)
     return 1
 
@@ -265,15 +267,19 @@ async def test_a_failure_has_its_reason_and_the_next_call_works(
     ],
 )
 async def test_whoever_was_at_work_when_the_process_ended_is_told_how(
-    start: Start, does: str, said: str
+    start: Start, does: str, said: str, tmp_path: Path
 ) -> None:
     """Who is killed for want of memory has no last words."""
-    sleeps = handler("twice", "await asyncio.sleep(60)")
-    performer = await start(HEADER + "import time\n" + handler("observe", does) + sleeps)
+    gate, begun = tmp_path / "gate", tmp_path / "begun"
+    ends = handler("observe", mark(begun), does)
+    performer = await start(HEADER + "import time\n" + ends + held_handler("twice", gate))
     async with asyncio.TaskGroup() as group:
-        beside = group.create_task(reason_and_detail(performer, "twice"))
-        await asyncio.sleep(0.2)
-        group.create_task(reason_and_detail(performer, "observe", 0.5))
+        beside = group.create_task(reason_and_detail(performer, "twice", 3 * TIMEOUT_S))
+        await eventually(gate.exists)
+        group.create_task(reason_and_detail(performer, "observe", TIMEOUT_S))
+        if "sleep" in does:
+            await eventually(begun.exists)
+            skip_time(TIMEOUT_S)
     assert beside.result() == (Reason.PERFORMER_CRASHED, said)
 
 
@@ -296,9 +302,11 @@ async def test_a_handler_that_tries_again_whatever_it_catches_ends_some_time_aft
     )
     alone = await performer.perform(work(performer, "twice"), TIMEOUT_S)
     assert await reason_of(performer, "observe", 0.3) is Reason.HANDLER_TIMED_OUT
-    async with asyncio.timeout(15 * PATIENCE):
-        while await performer.perform(work(performer, "twice"), TIMEOUT_S) != alone:
-            await asyncio.sleep(0.2)
+
+    async def has_ended() -> bool:
+        return await performer.perform(work(performer, "twice"), TIMEOUT_S) == alone
+
+    await eventually(has_ended)
 
 
 async def test_a_definition_that_was_not_loaded_is_an_unknown_workflow(start: Start) -> None:
@@ -341,7 +349,7 @@ async def test_a_workflow_that_does_not_load_is_told_at_the_start(
     ("source", "limit_s", "words"),
     [
         ("import time; time.sleep(60)", 3.0, "not loaded within 3 s"),
-        ("import os; os.kill(os.getpid(), 9)", 30.0 * PATIENCE, "exited"),
+        ("import os; os.kill(os.getpid(), 9)", TIMEOUT_S / 2, "exited"),
     ],
 )
 async def test_a_start_that_may_go_better_the_next_time_is_tried_again_by_a_supervisor(
@@ -504,38 +512,45 @@ def handler(name: str, *lines: str) -> str:
     return f"\n@wf.immediate(**common)\nasync def {name}(ctx: Context) -> str:\n    {body}\n"
 
 
+def mark(file: Path) -> str:
+    """Return a handler's statement that appends one byte to a file."""
+    return f"with open({str(file)!r}, 'a') as file: file.write('x')"
+
+
+def held_handler(name: str, gate: Path) -> str:
+    """Return a handler that creates a file, and runs until the test has deleted the file."""
+    waits = f"while os.path.exists({str(gate)!r}): await asyncio.sleep(0.01)"
+    return handler(name, mark(gate), waits, "return 'well'")
+
+
 async def test_what_a_handler_prints_is_told_at_once(start: Start) -> None:
     performer = await start(HEADER + handler("observe", "print('seen 4999')", "return 'done'"))
     with capture_logs() as logs:
         await performer.perform(work(performer, "observe"), TIMEOUT_S)
-        async with asyncio.timeout(5 * PATIENCE):
-            while not any(one.get("line") == "seen 4999" for one in logs):
-                await asyncio.sleep(0.01)
+        await eventually(lambda: any(one.get("line") == "seen 4999" for one in logs))
 
 
 async def test_a_handler_that_prints_without_end_does_not_hold_up_the_agent(start: Start) -> None:
     floods = "await asyncio.to_thread(os.write, 1, b'\\n' * 60_000)"
     performer = await start(HEADER + handler("observe", floods, "return 'well'"))
-    loop = asyncio.get_running_loop()
-    longest_s = 0.0
-    async with asyncio.TaskGroup() as group:
-        printing = group.create_task(performer.perform(work(performer, "observe"), 60))
-        while not printing.done():
-            began = loop.time()
-            await asyncio.sleep(0.01)
-            longest_s = max(longest_s, loop.time() - began)
-    assert longest_s < 1.0 * PATIENCE
+    with measure_loop_stalls() as stalls_s:
+        await performer.perform(work(performer, "observe"), TIMEOUT_S)
+        await until_more(stalls_s, 1)
+    assert max(stalls_s) < 1.0 * PATIENCE
 
 
 @pytest.mark.usefixtures("impatient")
 async def test_code_that_blocks_is_named_with_its_line_before_its_process_is_killed(start: Start) -> None:
     performer = await start()
     with capture_logs() as logs:
-        assert await reason_of(performer, "spins", timeout_s=0.3) is Reason.HANDLER_TIMED_OUT
+        spinning = asyncio.create_task(reason_of(performer, "spins", TIMEOUT_S))
+        await eventually(lambda: any(entry.get("line") == "spinning" for entry in logs))
+        skip_time(TIMEOUT_S)
+        assert await spinning is Reason.HANDLER_TIMED_OUT
         line = WORKFLOW.splitlines().index("    time.sleep(3600)") + 1
-        async with asyncio.timeout(5 * PATIENCE):
-            while not any(f'tried.py", line {line} in spins' in one.get("line", "") for one in logs):
-                await asyncio.sleep(0.01)
+        await eventually(
+            lambda: any(f'tried.py", line {line} in spins' in one.get("line", "") for one in logs)
+        )
 
 
 async def test_a_process_that_is_busy_is_not_taken_for_one_that_hangs(start: Start) -> None:
@@ -545,19 +560,22 @@ async def test_a_process_that_is_busy_is_not_taken_for_one_that_hangs(start: Sta
     )
     async with asyncio.TaskGroup() as group:
         given_up = group.create_task(reason_of(performer, "twice", 0.5))
-        busy = [group.create_task(performer.perform(work(performer, "observe"), 30)) for _ in range(30)]
+        busy = [
+            group.create_task(performer.perform(work(performer, "observe"), TIMEOUT_S)) for _ in range(30)
+        ]
     assert given_up.result() is Reason.HANDLER_TIMED_OUT
     assert {one.result() for one in busy} == {b"well"}
 
 
-async def test_fifty_calls_that_block_do_not_hold_up_another_handler_s(start: Start) -> None:
-    blocks = handler("observe", "await asyncio.to_thread(RELEASED.wait)", "return 'well'")
+async def test_fifty_calls_that_block_do_not_hold_up_another_handler_s(start: Start, tmp_path: Path) -> None:
+    (begun := tmp_path / "begun").touch()
+    blocks = handler("observe", mark(begun), "await asyncio.to_thread(RELEASED.wait)", "return 'well'")
     releases = handler("twice", "return await asyncio.to_thread(lambda: RELEASED.set() or '7')")
     performer = await start(HEADER + "import threading\nRELEASED = threading.Event()\n" + blocks + releases)
     async with asyncio.TaskGroup() as group:
         for _ in range(50):
             group.create_task(performer.perform(work(performer, "observe"), 3 * TIMEOUT_S))
-        await asyncio.sleep(0.5)
+        await eventually(lambda: begun.stat().st_size == 50)
         assert await performer.perform(work(performer, "twice"), TIMEOUT_S) == b"7"
 
 
@@ -585,21 +603,22 @@ async def test_processes_that_a_handler_has_started_end_with_the_performer(
     tmp_path: Path, starts: str
 ) -> None:
     (tmp_path / "forks.py").write_text(HEADER + POOL + handler("observe", starts, "return str(os.getpid())"))
-    async with asyncio.timeout(20 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S / 3):  # `sleep` must not have ended by itself.
         async with PythonPerformer.start((f"{tmp_path / 'forks.py'}:wf",), {}) as performer:
             group = int(await performer.perform(work(performer, "observe"), TIMEOUT_S))
             os.killpg(group, 0)
-        while _is_there(group):
-            await asyncio.sleep(0.01)
+        await eventually(lambda: not _is_there(group))
 
 
 async def test_a_performer_ends_at_once_whatever_a_handler_has_left_in_a_session_of_its_own(
-    tmp_path: Path,
+    tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     """As a browser that it reads prices with."""
-    leaves = "subprocess.Popen(['sleep', '30'], start_new_session=True)"
+    (hold := tmp_path / "hold").touch()
+    request.addfinalizer(hold.unlink)
+    leaves = f"subprocess.Popen('while [ -e {hold} ]; do sleep 1; done', shell=True, start_new_session=True)"
     (tmp_path / "leaves.py").write_text(HEADER + handler("observe", leaves, "return 'well'"))
-    async with asyncio.timeout(20 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         async with PythonPerformer.start((f"{tmp_path / 'leaves.py'}:wf",), {}) as performer:
             assert await performer.perform(work(performer, "observe"), TIMEOUT_S) == b"well"
 
@@ -609,8 +628,8 @@ async def test_a_performer_that_is_killed_is_missed_at_once_whatever_it_has_star
     start: Start, starts: str
 ) -> None:
     performer = await start(HEADER + POOL + handler("observe", starts, "os.kill(os.getpid(), 9)"))
-    async with asyncio.timeout(10 * PATIENCE):
-        assert await reason_of(performer, "observe", 60) is Reason.PERFORMER_CRASHED
+    async with asyncio.timeout(TIMEOUT_S / 6):  # `sleep` must not have ended by itself.
+        assert await reason_of(performer, "observe") is Reason.PERFORMER_CRASHED
 
 
 AGENT = """
@@ -632,7 +651,7 @@ async def test_code_that_spins_ends_also_when_its_agent_is_killed(tmp_path: Path
     pid = tmp_path / "pid"
     spin = f"""
 def spin(seen):
-    subprocess.Popen(["sleep", "60"])
+    subprocess.Popen(["sleep", "600"])
     open({str(pid)!r}, "w").write(f"{{os.getpid()}}\\n")
     __import__("re").fullmatch("(a+)+b", "a" * 64)  # never releases the interpreter lock
 
@@ -642,16 +661,13 @@ async def observe(ctx: Context) -> int:
 """
     (tmp_path / "spins.py").write_text(HEADER + "from hourglass import Reducer\n" + spin)
     agent = await asyncio.create_subprocess_exec(sys.executable, "-c", AGENT, f"{tmp_path / 'spins.py'}:wf")
-    async with asyncio.timeout(30 * PATIENCE):
-        while not (pid.exists() and pid.read_text().endswith("\n")):
-            await asyncio.sleep(0.05)
+    async with asyncio.timeout(TIMEOUT_S):
+        await eventually(lambda: pid.exists() and pid.read_text().endswith("\n"))
         group = int(pid.read_text())
         agent.kill()
         await agent.wait()
         try:
-            async with asyncio.timeout(10 * PATIENCE):
-                while _is_there(group):
-                    await asyncio.sleep(0.05)
+            await eventually(lambda: not _is_there(group))
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(group, signal.SIGKILL)
@@ -677,14 +693,16 @@ def _is_there(group: int) -> bool:
         "sys.stderr.close(); raise ValueError('said to nobody')",
     ],
 )
-async def test_how_ever_a_handler_fails_those_beside_it_go_on(start: Start, does: str) -> None:
-    performer = await start(
-        HEADER + handler("observe", "await asyncio.sleep(0.5)", "return 'well'") + handler("twice", does)
-    )
+async def test_how_ever_a_handler_fails_those_beside_it_go_on(
+    start: Start, does: str, tmp_path: Path
+) -> None:
+    gate = tmp_path / "gate"
+    performer = await start(HEADER + held_handler("observe", gate) + handler("twice", does))
     async with asyncio.TaskGroup() as group:
         beside = group.create_task(performer.perform(work(performer, "observe"), TIMEOUT_S))
-        await asyncio.sleep(0.1)
+        await eventually(gate.exists)
         assert await reason_of(performer, "twice") is Reason.HANDLER_FAILED
+        gate.unlink()
     assert beside.result() == b"well"
 
 
@@ -697,21 +715,23 @@ async def test_a_result_of_many_megabytes_is_refused_and_holds_up_nobody(start: 
     assert refused.result() is Reason.RESULT_TOO_LARGE
 
 
-async def test_how_ever_a_reducer_fails_the_handlers_beside_it_go_on(start: Start) -> None:
+async def test_how_ever_a_reducer_fails_the_handlers_beside_it_go_on(start: Start, tmp_path: Path) -> None:
+    gate = tmp_path / "gate"
     leaves = "\n@wf.coordination(reduce=Reducer('leaves', lambda seen: sys.exit('no quorum')), **common)\n"
     performer = await start(
         HEADER
         + "from hourglass import Reducer\n"
         + leaves
         + "async def observe(ctx: Context) -> int:\n    return 1\n"
-        + handler("twice", "await asyncio.sleep(0.5)", "return 'well'")
+        + held_handler("twice", gate)
     )
     (definition,) = performer.definition_hashes
     async with asyncio.TaskGroup() as group:
         beside = group.create_task(performer.perform(work(performer, "twice"), TIMEOUT_S))
-        await asyncio.sleep(0.1)
+        await eventually(gate.exists)
         with pytest.raises(HandlerError) as caught:
             await performer.reduce(Reduction(definition, PhaseIndex(0), samples.phase(), []), TIMEOUT_S)
+        gate.unlink()
     assert caught.value.reason is Reason.REDUCER_FAILED
     assert beside.result() == b"well"
 
@@ -732,7 +752,7 @@ with open({str(starts)!r}, "a+") as file:
     )
     assert await reason_of(performer, "twice") is Reason.PERFORMER_CRASHED
     assert await reason_of(performer, "observe", 0.2) is Reason.PERFORMER_CRASHED
-    async with asyncio.timeout(30 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         value = None
         while value is None:
             # As `hourglass performer serve` does when its caller has no more time.

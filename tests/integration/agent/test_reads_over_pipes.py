@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import samples
+from waiting import TIMEOUT_S
 
 from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
@@ -60,7 +61,7 @@ class Endpoint(StubChain):
         if account == DOWN:
             raise ChainReadError(Reason.CHAIN_UNREACHABLE, "down")
         if not any(account):
-            await asyncio.sleep(3_600)
+            await asyncio.Future()
         return await StubChain.balance(self, account)
 
 
@@ -78,7 +79,7 @@ async def test_handlers_read_concurrently_and_a_failed_read_yields_no_result(tmp
     async with PythonPerformer.start((f"{tmp_path / 'reads.py'}:wf",), {}) as performer:
         (definition,) = performer.definition_hashes
 
-        async def perform(phase: str, timeout_s: float = 20.0, is_told: bool = True) -> bytes:
+        async def perform(phase: str, timeout_s: float = TIMEOUT_S, is_told: bool = True) -> bytes:
             chain = ChainReader(BlockNumber(7), ChainTime(8), Endpoint(contracts, BlockNumber(7)))
             work = PerformerCall(
                 definition_hash=definition,

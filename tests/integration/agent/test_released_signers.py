@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 import samples
-from effort import PATIENCE
 from system_tools import unavailable
+from waiting import TIMEOUT_S
 
 from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
@@ -113,7 +113,7 @@ async def signer_process(code: Path, folder: Path) -> AsyncIterator[RemoteSigner
     )
     try:
         assert process.stdout is not None
-        async with asyncio.timeout(60 * PATIENCE):
+        async with asyncio.timeout(TIMEOUT_S):
             assert (await process.stdout.readline()).startswith(b"ready")
         yield RemoteSignerConfig(operator=str(samples.OPERATORS[0]), socket=folder / "signer.sock")
     finally:

@@ -10,7 +10,7 @@ import sys
 import tempfile
 import threading
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from importlib.util import MAGIC_NUMBER
@@ -25,10 +25,11 @@ import pytest
 import samples
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
-from effort import PATIENCE
+from pacing import until_more
 from packaging.tags import sys_tags
 from release_samples import hash_of, release, source
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually
 from wheel_samples import locked, write_wheel
 
 from agent.call_chains import CallChains
@@ -80,7 +81,6 @@ from messages.subjects import serves_definition
 
 ALICE, BOB = Address(b"\x01" * 20), Address(b"\x02" * 20)
 ONE, TWO, THREE = release("one"), release("two"), release("three")
-TIMEOUT_S = 30.0 * PATIENCE
 
 
 class StallingStore(MemoryStore):
@@ -153,12 +153,11 @@ class World:
         def state() -> Any:
             return self.manager.states()[creator].get(bundle.digest)
 
-        await until(lambda: state() is not None and state().status is status, state)
+        await eventually(lambda: state() is not None and state().status is status, details=state)
         return state().detail
 
     async def polls(self) -> None:
-        count = len(self.polled)
-        await until(lambda: len(self.polled) > count + 5)
+        await until_more(self.polled, 6)
 
     async def passes(self, seconds: int) -> None:
         await self.polls()
@@ -166,29 +165,23 @@ class World:
         await self.polls()
 
     async def downloads(self, bundle: Bundle) -> None:
-        await until(
+        await eventually(
             lambda: getattr(self.folder.read_records().get(bundle.digest), "secrets", None) is not None
         )
 
     async def call(self, bundle: Bundle, creator: Address = ALICE, **changes: Any) -> bytes | Reason:
         work = performer_work.phase(**{"definition_hash": hash_of(bundle)} | changes)
-        async with asyncio.timeout(TIMEOUT_S):
-            while True:
-                try:
-                    return await self.manager.performer(ReleaseId(creator, bundle.digest)).perform(
-                        work, TIMEOUT_S
-                    )
-                except HandlerError as error:
-                    if error.reason is not Reason.RELEASE_STARTING:
-                        return error.reason
-                await asyncio.sleep(0.02)  # as an aggregator resends
 
+        async def attempt() -> list[bytes | Reason]:
+            try:
+                return [
+                    await self.manager.performer(ReleaseId(creator, bundle.digest)).perform(work, TIMEOUT_S)
+                ]
+            except HandlerError as error:
+                return [] if error.reason is Reason.RELEASE_STARTING else [error.reason]
 
-async def until(holds: Callable[[], object], describe: Callable[[], object] = str) -> None:
-    deadline = asyncio.get_running_loop().time() + TIMEOUT_S
-    while not holds():
-        assert asyncio.get_running_loop().time() < deadline, describe()
-        await asyncio.sleep(0.01)
+        (outcome,) = await eventually(attempt, "the release to start")  # as an aggregator resends
+        return outcome
 
 
 @pytest.fixture
@@ -219,7 +212,7 @@ async def test_release_serves_only_its_creator_digest_and_definition(world: Worl
         assert stranger not in world.polled
 
         world.announced[ALICE].clear()
-        await until(lambda: world.manager.process_counts() == {ALICE: 0, BOB: 1})
+        await eventually(lambda: world.manager.process_counts() == {ALICE: 0, BOB: 1})
         assert await world.call(ONE) is Reason.RELEASE_UNANNOUNCED
         await world.manager.configure(world.config((ALICE,)))
         assert await world.call(TWO, BOB) is Reason.CREATOR_NOT_ACCEPTED
@@ -230,7 +223,7 @@ async def test_nothing_is_installed_before_the_delay_ends_even_after_a_restart(w
     async with world.agent(delay_s=100):
         await world.downloads(ONE)
         await world.passes(70)
-        await until(lambda: world.folder.read_records()[ONE.digest].review_s == 70)
+        await eventually(lambda: world.folder.read_records()[ONE.digest].review_s == 70)
     world.now += 1_000
     async with world.agent(delay_s=100):
         await world.passes(29)
@@ -277,7 +270,7 @@ async def test_rejection_outlasts_the_loss_of_the_decisions_folder(world: World)
     world.publish(ONE)
     world.folder.write_decision(ONE.digest, Decision.REJECTED)
     async with world.agent():
-        await until(lambda: any(record.is_rejected for record in world.folder.read_records().values()))
+        await eventually(lambda: any(record.is_rejected for record in world.folder.read_records().values()))
     shutil.rmtree(world.folder.directory / "decisions")
     async with world.agent():
         assert await world.call(ONE) is Reason.RELEASE_REJECTED
@@ -299,7 +292,7 @@ async def test_creator_cannot_flush_a_remembered_rejection(
         for bundle in (ONE, TWO, THREE):
             world.announced[ALICE].clear()
             world.publish(bundle)
-            await until(lambda digest=bundle.digest: digest in world.folder.read_records())
+            await eventually(lambda digest=bundle.digest: digest in world.folder.read_records())
             await world.passes(1)
     assert world.folder.read_records().keys() == {ONE.digest, THREE.digest}
     shutil.rmtree(world.folder.directory / "decisions")
@@ -317,7 +310,7 @@ async def test_rejection_does_not_wait_for_file_work(world: World, monkeypatch: 
         monkeypatch.setattr(installer, "unpack", lambda *_: (unpacking.set(), may_finish.wait()))
         try:
             world.publish(TWO)
-            await until(unpacking.is_set)
+            await eventually(unpacking.is_set)
             # The first rejection changes the records, whose write then waits for the busy thread.
             for bundle in (TWO, ONE):
                 world.folder.write_decision(bundle.digest, Decision.REJECTED)
@@ -345,7 +338,7 @@ async def test_slow_mirror_does_not_hold_up_a_release_on_the_bus(
         del world.store.objects[ALICE, bundle.digest]
         world.announced[ALICE][-1] = replace(world.announced[ALICE][-1], mirrors=(url,))
     async with world.agent(delay_s=100):
-        await until(lambda: requested)
+        await eventually(lambda: requested)
         world.publish(THREE)
         await world.downloads(THREE)
         assert len(requested) == 1
@@ -419,7 +412,7 @@ async def test_no_settings_change_stops_the_other_creators(world: World) -> None
     )
     async with ReleaseManager.open(world.config(), sources, changed_settings) as manager:
         CreatorFolder(world.directory / "releases", BOB).installed.parent.write_text("not a folder")
-        await until(lambda: BOB in manager.states())
+        await eventually(lambda: BOB in manager.states())
         await world.polls()
         assert set(manager.states()) == {ALICE, BOB}
 
@@ -428,7 +421,7 @@ async def test_approval_and_rejection_apply_at_once_without_the_chain(world: Wor
     world.publish(ONE)
     world.publish(TWO)
     async with world.agent(delay_s=None):
-        await until(world.folder.bundle_file(ONE.digest).exists)
+        await eventually(world.folder.bundle_file(ONE.digest).exists)
         assert await world.call(ONE) is Reason.RELEASE_UNAPPROVED
         assert not world.installed()
         world.is_chain_down = True
@@ -440,7 +433,7 @@ async def test_approval_and_rejection_apply_at_once_without_the_chain(world: Wor
         await world.polls()
         world.folder.write_decision(ONE.digest, Decision.REJECTED)
         assert await running is Reason.RELEASE_REJECTED
-        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
         assert await world.call(ONE) is Reason.RELEASE_REJECTED
 
 
@@ -524,7 +517,7 @@ async def test_reinstallation_keeps_the_first_wheels(world: World) -> None:
         async with world.agent():
             await world.reaches(ReleaseStatus.READY, bundle)
             assert await world.call(bundle) == b"plain"
-            await until(lambda: getattr(world.folder.read_records().get(bundle.digest), "wheels", ()))
+            await eventually(lambda: getattr(world.folder.read_records().get(bundle.digest), "wheels", ()))
         shutil.copy(later, index)
         shutil.rmtree(world.folder.installed)
 
@@ -726,7 +719,7 @@ async def test_host_stays_as_long_as_a_release_runs(world: World, monkeypatch: p
         await world.polls()
         stop_if_idle.assert_not_called()
         await world.manager.configure(world.config(idle_s=0.01))
-        await until(lambda: stop_if_idle.called)
+        await eventually(lambda: stop_if_idle.called)
 
 
 async def test_corruption_is_repaired_and_a_wiped_bus_stops_nothing(world: World) -> None:
@@ -734,7 +727,7 @@ async def test_corruption_is_repaired_and_a_wiped_bus_stops_nothing(world: World
     code = world.folder.installed / ONE.digest.hex() / "code" / "workflow.py"
     async with world.agent(idle_s=0.05):
         await world.reaches(ReleaseStatus.READY, ONE)
-        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
         code.write_text(source("b'two'"))
         world.folder.bundle_file(ONE.digest).write_bytes(TWO.data)
         assert await world.call(ONE) == b"one"
@@ -754,12 +747,12 @@ async def test_evicted_release_stays_ready_and_returns_on_demand(world: World) -
             world.now += 1
             world.publish(bundle)
             await world.reaches(ReleaseStatus.READY, bundle)
-        await until(lambda: world.installed() == {TWO.digest.hex(), THREE.digest.hex()}, world.installed)
-        await until(lambda: world.manager.process_counts() == {ALICE: 1})
+        await eventually(lambda: world.installed() == {TWO.digest.hex(), THREE.digest.hex()}, world.installed)
+        await eventually(lambda: world.manager.process_counts() == {ALICE: 1})
         await world.reaches(ReleaseStatus.READY, ONE)
         world.folder.bundle_file(ONE.digest).unlink()
         assert await world.call(ONE) == b"one"
-        await until(lambda: world.installed() == {ONE.digest.hex(), THREE.digest.hex()}, world.installed)
+        await eventually(lambda: world.installed() == {ONE.digest.hex(), THREE.digest.hex()}, world.installed)
 
         running = [asyncio.create_task(world.call(ONE, payload=b"hang"))]
         await world.polls()
@@ -807,10 +800,12 @@ async def test_flood_cannot_evict_a_bundle_that_awaits_review(world: World) -> N
     first, second = (release("", code=source(name) + "# padding\n" * 60_000) for name in ("b'1'", "b'2'"))
     world.publish(first)
     async with world.agent(disk_mib=1, delay_s=100):
-        await until(world.folder.bundle_file(first.digest).exists)
+        await eventually(world.folder.bundle_file(first.digest).exists)
         world.publish(second)
         await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, second)
-        await until(lambda: "release_storage_failed" in world.manager.states()[ALICE][second.digest].detail)
+        await eventually(
+            lambda: "release_storage_failed" in world.manager.states()[ALICE][second.digest].detail
+        )
         assert [file.stem for file in world.folder.bundles.iterdir()] == [first.digest.hex()]
 
 
@@ -843,10 +838,10 @@ async def test_failed_downloads_stop_at_the_budget(world: World, monkeypatch: py
     for number in range(64):
         world.announced[ALICE].append(Announcement(ALICE, "p", bytes([number]) * 32, size, (), ChainTime(1)))
     async with world.agent(ALICE, BOB, delay_s=None):
-        await until(lambda: len(reads) >= 4)
+        await eventually(lambda: len(reads) >= 4)
         world.announced[ALICE] = [replace(old, announced_at=ChainTime(2)) for old in world.announced[ALICE]]
         world.publish(ONE, BOB)
-        await until(lambda: BOB in reads)
+        await eventually(lambda: BOB in reads)
         await world.passes(1)
     assert reads.count(ALICE) <= 5
 
@@ -876,7 +871,7 @@ async def test_unapproved_bundles_do_not_evict_an_approved_one(world: World) -> 
     world.folder.write_decision(ONE.digest, Decision.APPROVED)
     async with world.agent(delay_s=None, disk_mib=2, idle_s=0.05):
         await world.reaches(ReleaseStatus.READY, ONE)
-        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
         world.store.objects.clear()
         for number in range(3):
             await world.passes(1)
@@ -912,7 +907,7 @@ async def test_signature_needs_a_release_that_has_loaded_with_the_definition(wor
         await world.reaches(ReleaseStatus.READY, ONE)
         await world.reaches(ReleaseStatus.FAILED, TWO)
         assert (refusal(TWO, TWO), refusal(ONE, TWO)) == (Reason.BUNDLE_UNAVAILABLE, Reason.RELEASE_MISMATCH)
-        await until(lambda: any(record.definitions for record in world.folder.read_records().values()))
+        await eventually(lambda: any(record.definitions for record in world.folder.read_records().values()))
     async with world.agent():
         await world.reaches(ReleaseStatus.READY, ONE)
         world.manager.require_loaded(ReleaseId(ALICE, ONE.digest), hash_of(ONE))
@@ -949,9 +944,9 @@ async def test_failed_settings_change_removes_creators_and_is_retried(world: Wor
     changes = iter([world.config((BOB,), egress={"ca_file": str(ca_file)})])
     sources = Sources(world, world.head_time, ConfinedRuntimes(world.store, {}, (), SharedSlots(8)))
     async with ReleaseManager.open(world.config(), sources, lambda: next(changes, None)) as manager:
-        await until(lambda: not manager.states())
+        await eventually(lambda: not manager.states())
         shutil.copy(certifi.where(), ca_file)
-        await until(lambda: set(manager.states()) == {BOB})
+        await eventually(lambda: set(manager.states()) == {BOB})
 
 
 async def test_removed_creator_loses_its_connections_and_its_lane(world: World) -> None:
@@ -980,9 +975,9 @@ async def test_concurrent_installations_stay_within_disk_mib(world):
     async with world.agent(disk_mib=1):
         for bundle in bundles:
             world.publish(bundle)
-        await until(lambda: len(world.manager.states()[ALICE]) == len(bundles))
+        await eventually(lambda: len(world.manager.states()[ALICE]) == len(bundles))
         await asyncio.gather(*(world.call(bundle) for bundle in bundles))
-        await until(lambda: len(list(world.folder.installed.glob("*/seal"))) == 1)
+        await eventually(lambda: len(list(world.folder.installed.glob("*/seal"))) == 1)
 
 
 async def test_installation_that_awaits_review_again_leaves_room_for_an_approved_release(world):
@@ -1098,11 +1093,11 @@ async def test_reject_stops_a_release_on_a_full_disk(world: World, monkeypatch: 
     world.publish(ONE)
     async with world.agent():
         assert await world.call(ONE) == b"one"
-        await until(lambda: len(list(world.folder.path.glob("spare-rejections/*"))) > 2)
+        await eventually(lambda: len(list(world.folder.path.glob("spare-rejections/*"))) > 2)
         fill_disk(world, monkeypatch)
         agent_releases.reject(ONE.digest.hex(), creator=str(ALICE))
         assert not await world.reaches(ReleaseStatus.REJECTED, ONE)
-        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
 
 
 def test_reject_without_spare_files_names_the_remedy_and_still_applies_to_other_creators(
@@ -1131,7 +1126,7 @@ async def test_metrics_name_each_creator_and_measure_its_sandbox(world: World) -
         await world.reaches(ReleaseStatus.READY, ONE)
         await world.call(ONE)
         for used in ("sandbox_memory_bytes", "sandbox_cpu_seconds_total", "sandbox_threads"):
-            await until(lambda used=used: value(used, ALICE, process="workers"))
+            await eventually(lambda used=used: value(used, ALICE, process="workers"))
             assert value(used, BOB, process="workers") == value(used, BOB, process="host") == 0
         assert value("creator_info", ALICE, name="sample") == 1
         assert value("sandbox_memory_limit_bytes", ALICE, process="workers") == 512 * 2**20
@@ -1196,7 +1191,7 @@ async def test_requiring_approval_stops_no_release_that_has_run(world: World) ->
     world.publish(ONE)
     async with world.agent():
         assert await world.call(ONE) == b"one"
-        await until(lambda: any(record.has_loaded for record in world.folder.read_records().values()))
+        await eventually(lambda: any(record.has_loaded for record in world.folder.read_records().values()))
     world.publish(TWO)
     # A record of version 0.6.0 may belong to a release that its operator stopped by removing `delay_s`.
     world.folder.write_records(
@@ -1219,7 +1214,7 @@ async def test_decisions_in_the_settings_apply_without_a_restart_and_are_recorde
         await world.manager.configure(world.config(delay_s=None, decisions=decisions(**bundles)))
 
     async def history(length: int) -> list[tuple[bytes, str | None]]:
-        await until(lambda: file.exists() and file.read_text().count("\n") >= length)
+        await eventually(lambda: file.exists() and file.read_text().count("\n") >= length)
         entries = map(json.loads, file.read_text().splitlines())
         return [(bytes.fromhex(entry["digest"][2:]), entry["decision"]) for entry in entries]
 
@@ -1237,10 +1232,10 @@ async def test_decisions_in_the_settings_apply_without_a_restart_and_are_recorde
         await history(2)
         await decide(rejected=TWO)
         assert await world.call(ONE) is Reason.RELEASE_UNAPPROVED
-        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
         await history(3)
-        await until(lambda: not world.folder.read_records()[ONE.digest].decision)
-        await until(lambda: world.folder.read_records()[TWO.digest].decision)
+        await eventually(lambda: not world.folder.read_records()[ONE.digest].decision)
+        await eventually(lambda: world.folder.read_records()[TWO.digest].decision)
     async with world.agent(delay_s=None, decisions=decisions(rejected=TWO)):
         world.folder.write_decision(ONE.digest, Decision.REJECTED)
         assert await history(4) == [
@@ -1293,11 +1288,11 @@ async def test_baseline_accepts_unchanged_permissions_until_a_rejection(world: W
         await world.downloads(wider)
         assert (await world.call(TWO), await world.call(wider)) == (b"two", Reason.RELEASE_UNAPPROVED)
         assert await world.call(THREE, BOB) is Reason.RELEASE_UNAPPROVED
-        await until(lambda: world.folder.read_records()[TWO.digest].decision == "accepted_automatically")
+        await eventually(lambda: world.folder.read_records()[TWO.digest].decision == "accepted_automatically")
 
         # The creator withdraws a release before the operator can reject it, and announces a variant.
         del world.announced[ALICE][0]
-        await until(lambda: wider.digest not in world.manager.states()[ALICE])
+        await eventually(lambda: wider.digest not in world.manager.states()[ALICE])
         world.folder.write_decision(wider.digest, Decision.REJECTED)
         world.publish(THREE)
         await world.downloads(THREE)
@@ -1316,7 +1311,7 @@ async def test_release_that_version_0_6_0_recorded_can_be_a_baseline(world: Worl
     world.publish(TWO)
     async with world.agent(delay_s=None, decisions=decisions(approved=ONE)):
         await world.downloads(TWO)
-        await until(lambda: getattr(world.folder.read_records().get(ONE.digest), "has_loaded", False))
+        await eventually(lambda: getattr(world.folder.read_records().get(ONE.digest), "has_loaded", False))
     stored = json.loads((file := world.folder.path / "records.json").read_text())
     for fields in stored.values():
         del fields["permissions"], fields["decision"], fields["decided_at"]
@@ -1407,7 +1402,7 @@ async def test_status_api_sends_few_bundles_at_a_time_and_only_announced_ones(
         await world.downloads(ONE)
         assert (await client.get(path.replace(str(ALICE), str(BOB)))).status == 404
         slow = [asyncio.ensure_future(client.get(path)) for _ in range(reporting.MAX_DOWNLOADS)]
-        await until(lambda: len(sending) == len(slow))
+        await eventually(lambda: len(sending) == len(slow))
         assert (await client.get(path)).status == 503
         resume.set()
         assert {await (await response).read() for response in slow} == {ONE.data}
@@ -1435,9 +1430,9 @@ async def test_records_are_saved_although_the_history_cannot_be_written(world: W
     world.publish(ONE)
     world.folder.write_decision(ONE.digest, Decision.REJECTED)
     async with world.agent(delay_s=None):
-        await until(lambda: getattr(world.folder.read_records().get(ONE.digest), "is_rejected", False))
+        await eventually(lambda: getattr(world.folder.read_records().get(ONE.digest), "is_rejected", False))
         history.rmdir()
-        await until(lambda: history.exists() and "rejected_by_command" in history.read_text())
+        await eventually(lambda: history.exists() and "rejected_by_command" in history.read_text())
 
 
 async def test_agent_warns_for_as_long_as_changed_settings_are_not_in_use(world: World) -> None:
@@ -1456,9 +1451,9 @@ async def test_agent_warns_for_as_long_as_changed_settings_are_not_in_use(world:
         for invalid in (None, world.config(egress={"ca_file": world.directory / "missing.pem"})):
             assert not manager.warnings()
             changes.append(invalid)
-            await until(manager.warnings)
+            await eventually(manager.warnings)
             await world.polls()
             assert [warning.reason for warning in manager.warnings()] == [Reason.INVALID_CONFIG]
             assert UNAPPLIED_SETTINGS.with_value(1) in list(release_families(manager))
             changes.append(world.config())
-            await until(lambda: not manager.warnings())
+            await eventually(lambda: not manager.warnings())

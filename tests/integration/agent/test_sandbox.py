@@ -22,9 +22,11 @@ from unittest.mock import AsyncMock
 import msgpack
 import pytest
 import samples
+from closed_port import CLOSED_URL
 from effort import PATIENCE
 from structlog.testing import capture_logs
 from system_tools import SYSTEMD_ANALYZE, require, unavailable
+from waiting import TIMEOUT_S, eventually
 
 from agent.config import AgentConfig
 from agent.performers.opening import open_performer
@@ -57,7 +59,6 @@ from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainT
 from hourglass.workflow.phases import PhaseType
 
 HOSTILE = Path(__file__).with_name("hostile_release") / "workflow.py"
-TIMEOUT_S = 30.0 * PATIENCE
 Start = Callable[..., Awaitable[PythonPerformer]]
 
 
@@ -230,6 +231,7 @@ async def test_hostile_load_is_throttled_and_another_author_stays_on_time(start:
         await act(first, "hog")
         for _ in range(30):
             await act(honest, "pid", timeout_s=1.0 * PATIENCE)
+            # Real time: the load must last longer than the quota's burst.
             await asyncio.sleep(0.1)
     elapsed_s, used_s = time.monotonic() - began, sum(read_usage(pid).cpu_s for pid in pids) - used_before
     overshoot_s = 0.3 * min(os.cpu_count() or 1, 14) * PATIENCE
@@ -326,6 +328,7 @@ class SlowChain:
     async def balance(self, account: Address) -> int:
         self.running += 1
         self.peak = max(self.peak, self.running)
+        # Real time: the endpoint is slow, so that reads overlap.
         await asyncio.sleep(0.2)
         self.running -= 1
         return 0
@@ -381,7 +384,9 @@ def test_secrets_below_readable_paths_are_rejected(tmp_path: Path) -> None:
 
 def test_confined_process_dies_with_its_agent(tmp_path: Path) -> None:
     script = tmp_path / "stays.py"
-    script.write_text("import time\nprint('running', flush=True)\ntime.sleep(20)\nprint('survived')\n")
+    script.write_text(
+        f"import time\nprint('running', flush=True)\ntime.sleep({TIMEOUT_S})\nprint('survived')\n"
+    )
     agent_code = (
         "import subprocess, sys; from agent.sandbox.confinement import Confinement; "
         "subprocess.run(Confinement().command(sys.argv[1:], 2, ()), start_new_session=True)"
@@ -428,7 +433,7 @@ def settings(tmp_path: Path, **more: object) -> AgentConfig:
     (tmp_path / "key").write_text("mock")
     return AgentConfig.model_validate(
         {
-            "chain": {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": "0x" + "11" * 20},
+            "chain": {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": "0x" + "11" * 20},
             "bus": {},
             "operator_key": {"file": tmp_path / "key"},
             "bls_key": {"keystore": tmp_path / "bls"},
@@ -473,9 +478,7 @@ async def test_thread_burst_stops_at_the_creators_limit(
     greedy, other = await start("greedy", Quota(SandboxLimits(threads=16))), await start("other")
     pid = await act(greedy, "pid")
     burst = asyncio.create_task(act(greedy, "threads", 100))
-    async with asyncio.timeout(TIMEOUT_S):
-        while read_usage(pid).threads <= 16:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: read_usage(pid).threads > 16)
     await act(other, "threads", 40)
     assert read_usage(pid).threads == 17
     assert not burst.done()

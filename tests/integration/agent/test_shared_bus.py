@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from secured_bus import AGGREGATOR, ALICE, EXECUTION, PATIENCE_S, SET, end, next_of, observer, secured_bus
+from closed_port import CLOSED_URL
+from secured_bus import AGGREGATOR, ALICE, EXECUTION, SET, end, next_of, observer, secured_bus
+from waiting import TIMEOUT_S, eventually
 
 from agent.bus_identity import resolve_bus_config
 from agent.config import AgentConfig
@@ -27,7 +29,7 @@ DURABLE = agent_consumer_name(ALICE)
 
 def resolve(bus: BusConfig, *sets: OperatorSetId, has_operator_key: bool = False) -> BusConfig:
     settings = {
-        "chain": {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(SET.avs)},
+        "chain": {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": str(SET.avs)},
         "operator_sets": [{"avs": str(member.avs), "number": member.number} for member in sets],
         "signer": {"socket": "/run/signer.sock", "operator": str(ALICE)},
         "workflows": ["workflow.py:workflow"],
@@ -50,9 +52,7 @@ class Agent:
         return (await self.bus.count_listeners(PHASES.name, DURABLE, subjects, self.notes)).count
 
     async def until_counted(self) -> None:
-        async with asyncio.timeout(PATIENCE_S):
-            while not await self.count():
-                await asyncio.sleep(0.01)
+        await eventually(self.count)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[asyncio.Queue[Delivery]]:
@@ -86,10 +86,10 @@ async def test_agents_of_one_operator_for_two_avss_do_not_count_each_other(
                 secured_bus(tmp_path, sender, observer(), *users.values())
             )
             members = (sender, observer(), *(users[f"{DURABLE}-{member.avs.hex()}"] for member in sets))
-            configs = [server.config(member, publish_timeout_s=PATIENCE_S) for member in members]
+            configs = [server.config(member, publish_timeout_s=TIMEOUT_S) for member in members]
         else:
             url = (await stack.enter_async_context(NatsServer.start(tmp_path))).url
-            configs = 4 * [BusConfig(url=url, publish_timeout_s=PATIENCE_S)]
+            configs = 4 * [BusConfig(url=url, publish_timeout_s=TIMEOUT_S)]
         configs[2:] = map(resolve, configs[2:], sets)
         sending, reading, *buses = [
             await stack.enter_async_context(NatsBus.connect(config)) for config in configs
@@ -116,7 +116,7 @@ async def test_second_agent_for_one_avs_counts_the_first_with_or_without_the_ope
     tmp_path: Path, first_has_key: bool, second_has_key: bool
 ) -> None:
     async with NatsServer.start(tmp_path) as server:
-        config = BusConfig(url=server.url, publish_timeout_s=PATIENCE_S)
+        config = BusConfig(url=server.url, publish_timeout_s=TIMEOUT_S)
         async with (
             NatsBus.connect(resolve(config, SET, has_operator_key=first_has_key)) as first,
             NatsBus.connect(resolve(config, SET, has_operator_key=second_has_key)) as second,

@@ -15,9 +15,10 @@ import msgpack
 import pytest
 import samples
 from counting_key import CountingKey
-from effort import PATIENCE
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from pacing import skip_time
+from waiting import TIMEOUT_S, eventually
 
 import agent.signer.server
 from agent.config import SignerConfig
@@ -177,7 +178,7 @@ class HangingKey(CountingKey):
 
     def sign(self, digest: bytes) -> G1Point:
         signature = CountingKey.sign(self, digest)
-        self.let.wait(3.0)
+        self.let.wait(TIMEOUT_S)
         return signature
 
 
@@ -195,8 +196,7 @@ async def test_a_key_that_hangs_holds_up_nobody_who_asks_for_something_else(tmp_
                 asking(agent, remote.attest, samples.unsigned(b"a", slot=one, began=BEGAN))
                 for one in (samples.SLOT._replace(round=Round(round)) for round in range(20))
             ]
-            while key.asked < 5:
-                await asyncio.sleep(0.01)
+            await eventually(lambda: key.asked >= 5)
             await asking(agent, remote.read_signed_history, samples.OBSERVATION_SLOT)
             assert not any(one.done() for one in signing)
             key.let.set()
@@ -305,24 +305,22 @@ async def test_who_speaks_another_language_is_told_so_and_nobody_else_suffers(tm
         ):
             reader, writer = await asyncio.open_unix_connection(tmp_path / "signer.sock")
             writer.write(said)
-            answer = await asyncio.wait_for(reader.read(), 5 * PATIENCE)
+            answer = await asyncio.wait_for(reader.read(), TIMEOUT_S)
             assert msgpack.unpackb(answer[4:])["t"] == "failed"
             writer.close()
         assert await attest(remote, b"a") == samples.attestation(0, b"a")
 
 
-async def test_connections_have_a_bound_and_silent_ones_an_end(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(agent.signer.server, "IDLE_TIMEOUT_S", 2.0 * PATIENCE)
+async def test_connections_have_a_bound_and_silent_ones_an_end(tmp_path: Path) -> None:
     async with server(tmp_path):
         opened = [
             await asyncio.open_unix_connection(tmp_path / "signer.sock") for _ in range(MAX_CONNECTIONS + 1)
         ]
         ends = [asyncio.create_task(reader.read()) for reader, _ in opened]
-        await asyncio.wait_for(ends[-1], 5 * PATIENCE)
+        await asyncio.wait_for(ends[-1], TIMEOUT_S)
         assert not any(one.done() for one in ends[:-1]), "the one too many only"
-        assert await asyncio.wait_for(asyncio.gather(*ends), 5 * PATIENCE) == [b""] * len(ends)
+        skip_time(agent.signer.server.IDLE_TIMEOUT_S)
+        assert await asyncio.wait_for(asyncio.gather(*ends), TIMEOUT_S) == [b""] * len(ends)
         for _, writer in opened:
             writer.close()
         async with client(asked_by(tmp_path)) as remote:

@@ -3,7 +3,7 @@
 import asyncio
 import sys
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
@@ -11,7 +11,8 @@ from typing import Any, cast
 from unittest.mock import AsyncMock
 
 import pytest
-from effort import PATIENCE
+from pacing import record_calls, until_more
+from waiting import eventually
 
 from agent.config import AgentConfig
 from agent.host.client import Host
@@ -40,12 +41,6 @@ async def watching(check: WorkerCheck) -> AsyncIterator[Counter[Reason]]:
             task.cancel()
 
 
-async def until(holds: Callable[[], object]) -> None:
-    async with asyncio.timeout(30 * PATIENCE):
-        while not holds():
-            await asyncio.sleep(0.01)
-
-
 @pytest.mark.parametrize(
     ("python", "reason"),
     [("/nonexistent", Reason.WORKER_CANNOT_START), ("/bin/false", Reason.SANDBOX_UNAVAILABLE)],
@@ -60,7 +55,7 @@ async def test_agent_without_a_release_is_not_ready_until_workers_can_start(
         await check.check_ready()
     assert caught.value.reason is reason
     async with watching(check):
-        await until(lambda: check.failure is None)
+        await eventually(lambda: check.failure is None)
     await check.check_ready()
 
 
@@ -74,7 +69,7 @@ async def test_fault_that_begins_later_is_found(
     async with watching(check) as refusals:
         # Local workers keep running, so only a failed request gives a reason to probe.
         refusals[Reason.PERFORMER_CRASHED] += len(config.workflows)
-        await until(lambda: check.failure)
+        await eventually(lambda: check.failure)
     assert check.failure is not None
     assert check.failure.reason is Reason.WORKER_CANNOT_START
 
@@ -89,12 +84,12 @@ async def test_agent_is_not_ready_while_hosts_cannot_start(
     async with watching(check := WorkerCheck(has_workflows=True)), aclosing(Host(HostSettings())) as host:
         with pytest.raises(RefusedError) as refused:
             await host.download_from_mirror("no URL", 1)
-        await until(lambda: check.failure)
+        await eventually(lambda: check.failure)
         with pytest.raises(ConfigError) as unready:
             await check.check_ready()
         assert refused.value.reason is unready.value.reason is Reason.WORKER_CANNOT_START
         monkeypatch.setattr(workers, "probe_host", AsyncMock())
-        await until(lambda: check.failure is None)
+        await eventually(lambda: check.failure is None)
     assert HOST_STARTS.failure is None
 
 
@@ -121,7 +116,7 @@ async def test_crashes_of_a_release_cost_one_probe_and_leave_the_agent_ready(
     check = WorkerCheck(has_releases=True, needs_sandbox=True)
     async with watching(check) as refusals:
         refusals[Reason.PERFORMER_CRASHED] += 1_000
-        await until(lambda: probes)
-        await asyncio.sleep(0.1)
+        await eventually(lambda: probes)
+        await until_more(record_calls(monkeypatch, refusals, "get"), 10 * len(workers.HINTS))  # ten polls
     assert len(probes) == 1
     await check.check_ready()

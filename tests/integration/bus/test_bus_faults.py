@@ -16,7 +16,9 @@ import pytest
 from effort import PATIENCE
 from leftover_processes import pause
 from nats.aio.msg import Msg
+from secured_bus import publish_timeout
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -33,7 +35,6 @@ LARGE = 900_000
 WORK = StreamSpec("WORK", ("work.>",), 3_600, 256 * MEBIBYTE, MEBIBYTE)
 SMALL = StreamSpec("WORK", ("work.>",), 3_600, 4 * MEBIBYTE, MEBIBYTE)
 SECOND = StreamSpec("SECOND", ("second.>",), 3_600, 4 * MEBIBYTE, MEBIBYTE)
-PATIENCE_S = 60.0 * PATIENCE
 
 
 @dataclass(slots=True)
@@ -107,9 +108,7 @@ async def hearing(node: NatsBus) -> AsyncIterator[list[Delivery]]:
 
 
 async def until(heard: list[Delivery], numbers: set[int]) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while {delivery.data[0] for delivery in heard} != numbers:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: {delivery.data[0] for delivery in heard} == numbers)
 
 
 async def publish(bus: NatsBus, *numbers: int) -> None:
@@ -134,7 +133,7 @@ async def test_nobody_s_headers_pass_for_the_server_s_own_word(status: str, tmp_
 async def test_a_store_that_is_too_small_for_a_stream_is_said_to_be_full(tmp_path: Path) -> None:
     async with (
         NatsServer.start(tmp_path, limits="max_file_store: 5MB") as server,
-        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=PATIENCE_S)) as bus,
+        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=TIMEOUT_S)) as bus,
     ):
         await bus.ensure_streams((SMALL,))
         with pytest.raises(BusError) as caught:
@@ -161,32 +160,36 @@ async def test_full_server_disk_is_reported_and_nodes_recover_after_restart(
 ) -> None:
     async with (
         NatsServer.start(tmp_path) as server,
-        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=3.0 * PATIENCE)) as bus,
+        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=TIMEOUT_S)) as bus,
         NatsBus.connect(BusConfig(url=server.url)) as reader,
     ):
-        await bus.ensure_streams((WORK,), PATIENCE_S)
+        await bus.ensure_streams((WORK,), TIMEOUT_S)
         async with hearing(reader) as heard:
             await publish(bus, 1)
             await until(heard, {1})
             # What a full disk does to a write, the system does to any process on demand.
             assert server.process is not None
             resource.prlimit(server.process.pid, resource.RLIMIT_FSIZE, (LARGE, LARGE))
-            with pytest.raises(BusError) as caught:
+            with pytest.raises(BusError) as caught, publish_timeout(bus, 3.0 * PATIENCE):
                 await publish(bus, 2)
             assert caught.value.reason is Reason.BUS_FULL
             assert await trouble(bus) is Reason.BUS_FULL
+
             # A node that only listens learns it from a note, which the publisher writes in the background.
-            async with asyncio.timeout(PATIENCE_S):
-                while await trouble(reader) is not Reason.BUS_FULL:
-                    await asyncio.sleep(0.1)
+            async def reader_reports_full() -> bool:
+                return await trouble(reader) is Reason.BUS_FULL
+
+            await eventually(reader_reports_full)
             await server.stop()
             await server.start_process()
             await publish(bus, 3)
             # What the server did not confirm is sent again until it does.
             await until(heard, {1, 2, 3})
-            async with asyncio.timeout(PATIENCE_S):
-                while [await trouble(node) for node in (bus, reader)] != [None, None]:
-                    await asyncio.sleep(0.1)
+
+            async def all_are_ready() -> bool:
+                return [await trouble(node) for node in (bus, reader)] == [None, None]
+
+            await eventually(all_are_ready)
 
 
 @pytest.mark.parametrize("fault", ["stalled server", "replies held back"])
@@ -195,9 +198,9 @@ async def test_late_confirmation_is_not_reported_as_full(fault: str, tmp_path: P
     async with (
         NatsServer.start(tmp_path) as server,
         wire_to(server) as wire,
-        NatsBus.connect(BusConfig(url=f"nats://127.0.0.1:{wire.port}", publish_timeout_s=0.5)) as bus,
+        NatsBus.connect(BusConfig(url=f"nats://127.0.0.1:{wire.port}")) as bus,
     ):
-        await bus.ensure_streams((WORK,), PATIENCE_S)
+        await bus.ensure_streams((WORK,), TIMEOUT_S)
         assert server.process is not None
         if fault == "stalled server":
             pause(server.process.pid)
@@ -206,7 +209,7 @@ async def test_late_confirmation_is_not_reported_as_full(fault: str, tmp_path: P
             wire.flows.clear()
             resume = wire.flows.set
         asyncio.get_running_loop().call_later(1.0, resume)
-        with pytest.raises(BusError) as caught:
+        with pytest.raises(BusError) as caught, publish_timeout(bus, 0.5):
             await bus.publish("work.a", b"late")
         assert caught.value.reason is Reason.BUS_UNREACHABLE
         assert bus.full.error is None
@@ -233,15 +236,14 @@ async def test_fast_server_clock_does_not_make_live_messages_look_old(
         clock = asyncio.get_running_loop().time
         began = clock()
         async with hearing(reader) as heard:
-            while (consumer := reader.active_consumers.get("reader")) is None or consumer.pulls is None:
-                await asyncio.sleep(0.01)
+            consumer = await eventually(lambda: reader.active_consumers.get("reader"))
+            await eventually(lambda: consumer.pulls is not None)
             await publish(bus, 1)
             await until(heard, {1})
             monkeypatch.setattr(NatsBus, "fetch_stream_info", an_hour_ahead)
             wire.flows.clear()
             await reader.client.close()
-            while consumer.pulls is not None:
-                await asyncio.sleep(0.01)
+            await eventually(lambda: consumer.pulls is None)
             await publish(bus, 2)
             wire.flows.set()
             await until(heard, {1, 2})
@@ -325,9 +327,7 @@ async def test_a_node_that_leaves_has_not_lost_its_connection_and_one_whose_serv
             assert logs == []
             async with NatsBus.connect(BusConfig(url=server.url)):
                 await server.stop()
-                async with asyncio.timeout(PATIENCE_S):
-                    while not any(one["event"] == "bus connection lost" for one in logs):
-                        await asyncio.sleep(0.01)
+                await eventually(lambda: any(one["event"] == "bus connection lost" for one in logs))
 
 
 async def test_slow_consumer_dropped_by_server_receives_remaining_messages_later(
@@ -346,9 +346,7 @@ async def test_slow_consumer_dropped_by_server_receives_remaining_messages_later
             await until(heard, {0})
             wire.flows.clear()
             await publish(bus, *range(1, 40))
-            async with asyncio.timeout(PATIENCE_S):
-                while "Slow Consumer" not in server.log.read_text():
-                    await asyncio.sleep(0.01)
+            await eventually(lambda: "Slow Consumer" in server.log.read_text())
             wire.flows.set()
             await until(heard, set(range(40)))
 
@@ -372,7 +370,7 @@ async def test_whoever_reads_what_there_is_gets_all_of_it_however_large(
     monkeypatch.setattr("hourglass.bus.nats_consumer.BATCH_BYTES", 2 * LARGE)
     async with (
         NatsServer.start(tmp_path, more="max_pending: 3MB") as server,
-        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=PATIENCE_S)) as bus,
+        NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=TIMEOUT_S)) as bus,
     ):
         await bus.ensure_streams((WORK,))
         await publish(bus, *range(40))
@@ -403,9 +401,12 @@ async def test_a_node_that_leaves_has_acknowledged_what_it_took(tmp_path: Path) 
                 for number in range(10):
                     await bus.publish("work.a", bytes([number]))
                 await until(heard, set(range(10)))
-        async with NatsBus.connect(BusConfig(url=server.url)) as bus, asyncio.timeout(PATIENCE_S):
-            while (await bus.jetstream.consumer_info("WORK", "reader")).num_ack_pending:
-                await asyncio.sleep(0.01)
+        async with NatsBus.connect(BusConfig(url=server.url)) as bus:
+
+            async def is_acknowledged() -> bool:
+                return not (await bus.jetstream.consumer_info("WORK", "reader")).num_ack_pending
+
+            await eventually(is_acknowledged)
 
 
 async def test_what_the_bus_remembers_is_told_also_when_the_server_is_busy_for_a_moment(
@@ -426,6 +427,7 @@ async def test_what_the_bus_remembers_is_told_also_when_the_server_is_busy_for_a
 
         async def falters() -> None:
             wire.flows.clear()
+            # Real time: the stall must outlast the heartbeat timeout.
             await asyncio.sleep(HEARTBEAT_TIMEOUT_S + 0.5)
             wire.flows.set()
 
@@ -489,7 +491,7 @@ async def test_a_server_with_little_room_keeps_less_and_says_so(tmp_path: Path) 
         told = []
         for _ in range(2):
             with capture_logs() as said:
-                async with NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=PATIENCE_S)) as bus:
+                async with NatsBus.connect(BusConfig(url=server.url, publish_timeout_s=TIMEOUT_S)) as bus:
                     await bus.ensure_streams(tuple(specs))
                     await bus.publish("work.1", b"x")
                     await bus.publish("second.1", b"x")

@@ -8,7 +8,9 @@ from pathlib import Path
 from typing import Protocol
 
 import pytest
-from effort import PATIENCE
+from closed_port import CLOSED_ADDRESS
+from secured_bus import publish_timeout
+from waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -20,7 +22,6 @@ from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.nats_server import NatsServer
 
 STREAM = StreamSpec("WORK", ("work.>",), 3_600, 1 << 26, 65_536)
-PATIENCE_S = 20.0 * PATIENCE
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
@@ -43,7 +44,7 @@ async def memory(_: Path) -> AsyncIterator[Server]:
     hub = MemoryHub()
 
     async def connect() -> Connection:
-        return MemoryBus(hub, publish_timeout_s=1.0)
+        return MemoryBus(hub, publish_timeout_s=TIMEOUT_S)
 
     async def down() -> None:
         hub.up = False
@@ -62,7 +63,7 @@ async def nats(folder: Path) -> AsyncIterator[Server]:
     async with NatsServer.start(folder) as server, AsyncExitStack() as stack:
 
         async def connect() -> Connection:
-            config = BusConfig(url=server.url, publish_timeout_s=3.0 * PATIENCE)
+            config = BusConfig(url=server.url, publish_timeout_s=TIMEOUT_S)
             return await stack.enter_async_context(NatsBus.connect(config))
 
         async def up(forget: bool) -> None:
@@ -100,9 +101,7 @@ class Reader:
                     await delivery.ack()
 
     async def until(self, count: int) -> list[bytes]:
-        async with asyncio.timeout(PATIENCE_S):
-            while len(self.seen) < count:
-                await asyncio.sleep(0.01)
+        await eventually(lambda: len(self.seen) >= count)
         return [delivery.data for delivery in self.seen]
 
 
@@ -154,7 +153,7 @@ async def test_a_consumer_can_leave_out_a_subject_on_which_too_much_waits(server
     heard: list[bytes] = []
     async with (
         bus.subscribe(STREAM.name, "reader", ("work.>",), only=only) as deliveries,
-        asyncio.timeout(PATIENCE_S),
+        asyncio.timeout(TIMEOUT_S),
     ):
         async for delivery in deliveries:
             heard.append(delivery.data)
@@ -234,9 +233,11 @@ async def test_a_node_s_notes_are_seen_by_others_also_when_they_change_and_wheth
     bus, notes = await ready(server), {"serves": "one"}
 
     async def seen(holds: Callable[[ConsumerState], bool]) -> None:
-        async with asyncio.timeout(10 * PATIENCE):
-            while (found := await bus.consumer_state(STREAM.name, "one")) is None or not holds(found):
-                await asyncio.sleep(0.05)
+        async def is_seen() -> bool:
+            state = await bus.consumer_state(STREAM.name, "one")
+            return state is not None and holds(state)
+
+        await eventually(is_seen)
 
     async with bus.subscribe(STREAM.name, "one", ("work.mine",), lambda: notes) as deliveries:
         taken = asyncio.create_task(anext(deliveries))
@@ -299,6 +300,7 @@ async def test_publishing_goes_on_after_the_server_was_away(server: Server) -> N
     await server.down()
 
     async def back() -> None:
+        # Real time: the outage is the injected fault.
         await asyncio.sleep(0.3)
         await server.up(False)
 
@@ -312,7 +314,7 @@ async def test_publishing_goes_on_after_the_server_was_away(server: Server) -> N
 async def test_a_server_that_stays_away_is_said_to_be_unreachable(server: Server) -> None:
     bus = await ready(server)
     await server.down()
-    with pytest.raises(BusError) as caught:
+    with pytest.raises(BusError) as caught, publish_timeout(bus, 1.0):
         await bus.publish("work.a", b"lost")
     assert caught.value.reason is Reason.BUS_UNREACHABLE
 
@@ -334,6 +336,7 @@ async def test_consumers_recover_after_server_is_killed_and_restarted(server: Se
 async def test_only_messages_from_before_the_subscription_have_a_backlog_age(server: Server) -> None:
     bus = await ready(server)
     await bus.publish("work.a", b"old")
+    # Real time: the message ages on the server's clock.
     await asyncio.sleep(0.3)
     async with reading(bus, "one") as reader:
         await reader.until(1)
@@ -344,10 +347,8 @@ async def test_only_messages_from_before_the_subscription_have_a_backlog_age(ser
     assert new.backlog_age_s == 0
 
 
-async def test_what_was_not_acknowledged_comes_again_to_the_memory_s_consumer(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("hourglass.testing.fakes.bus.ACK_WAIT_S", 0.05)
+@on_virtual_time
+async def test_what_was_not_acknowledged_comes_again_to_the_memory_s_consumer() -> None:
     bus = MemoryBus(MemoryHub())
     await bus.ensure_streams((STREAM,))
     async with reading(bus, "one", ack=False) as reader:
@@ -370,7 +371,9 @@ async def test_what_was_not_acknowledged_comes_again_to_nats_consumer(
 
 async def test_a_server_that_is_not_there_is_an_error_without_its_password() -> None:
     with pytest.raises(BusError) as caught:
-        async with NatsBus.connect(BusConfig(url="nats://me:secret@127.0.0.1:1", connect_timeout_s=0.5)):
+        async with NatsBus.connect(
+            BusConfig(url=f"nats://me:secret@{CLOSED_ADDRESS}", connect_timeout_s=0.5)
+        ):
             pass
     assert caught.value.reason is Reason.BUS_UNREACHABLE
     assert "secret" not in str(caught.value)
@@ -400,12 +403,15 @@ async def test_another_connection_sees_a_listeners_acknowledgement_but_not_a_mer
     which = STREAM.name, "one", ("work.>",)
     before = (await second.count_listeners(*which)).acknowledged
     await first.publish("work.a", b"request")
-    async with asyncio.timeout(PATIENCE_S), first.subscribe(*which) as deliveries:
+    async with asyncio.timeout(TIMEOUT_S), first.subscribe(*which) as deliveries:
         delivery = await anext(deliveries)
         assert (await second.count_listeners(*which)).acknowledged == before
         await delivery.ack()
-        while (await second.count_listeners(*which)).acknowledged == before:
-            await asyncio.sleep(0.05)
+
+        async def is_acknowledged() -> bool:
+            return (await second.count_listeners(*which)).acknowledged != before
+
+        await eventually(is_acknowledged)
 
 
 async def test_a_second_connection_to_one_consumer_is_counted_until_it_is_gone(server: Server) -> None:
@@ -414,9 +420,10 @@ async def test_a_second_connection_to_one_consumer_is_counted_until_it_is_gone(s
     which = STREAM.name, "one", ("work.>",)
 
     async def until(count: int) -> None:
-        async with asyncio.timeout(PATIENCE_S):
-            while (await second.count_listeners(*which)).count != count:
-                await asyncio.sleep(0.05)
+        async def has_count() -> bool:
+            return (await second.count_listeners(*which)).count == count
+
+        await eventually(has_count)
 
     async def listen(bus: Connection) -> None:
         async with bus.subscribe(*which) as deliveries:
@@ -441,19 +448,18 @@ async def test_listener_that_changes_its_notes_is_counted_once(server: Server) -
     notes = {"serves": "nothing"}
     which = STREAM.name, "one", ("work.>",), lambda: notes
 
-    async def advertised() -> str | None:
+    async def is_advertised() -> bool:
         state = await reader.consumer_state(STREAM.name, "one")
-        return None if state is None else state.notes["serves"]
+        return state is not None and state.notes["serves"] == notes["serves"]
 
     async def listen() -> None:
         async with node.subscribe(*which) as deliveries:
             await anext(deliveries)
 
-    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
         listening = group.create_task(listen())
         for workflow in ("first", "second", "third"):
             notes["serves"] = workflow
-            while await advertised() != workflow:
-                await asyncio.sleep(0.05)
+            await eventually(is_advertised)
         assert (await reader.count_listeners(*which)).count <= 1
         listening.cancel()

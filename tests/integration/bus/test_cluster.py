@@ -14,7 +14,6 @@ from secured_bus import (
     ALICE,
     ELECTION_S,
     HOSTS,
-    PATIENCE_S,
     SecuredBus,
     agent,
     aggregator,
@@ -27,6 +26,7 @@ from secured_bus import (
     secured_bus,
     until,
 )
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -110,9 +110,7 @@ async def asking_on_and_on(node: NatsBus) -> AsyncIterator[list[bytes]]:
 
 async def until_longer(acknowledged: list[bytes]) -> None:
     length = len(acknowledged)
-    async with asyncio.timeout(ELECTION_S):
-        while len(acknowledged) <= length:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: len(acknowledged) > length)
 
 
 async def test_three_servers_keep_what_is_said_and_how_far_each_node_has_read(pair: Pair) -> None:
@@ -186,10 +184,12 @@ async def test_a_stream_that_one_server_keeps_gets_two_more_and_never_fewer(tmp_
             for replicas in (1, None)
         ]
         assert await kept(one) == 1
+
         # Servers that have not heard of each other for a moment count as too few: nodes look again, as this does.
-        async with asyncio.timeout(ELECTION_S):
-            while await kept(three) != 3:
-                await asyncio.sleep(0.1)
+        async def is_replicated() -> bool:
+            return await kept(three) == 3
+
+        await eventually(is_replicated)
         assert await kept(one) == 3
 
 
@@ -215,7 +215,7 @@ async def test_only_a_server_of_the_cluster_is_linked_to_it(
             folder = server_folder(tmp_path, of)
             tls.load_cert_chain(folder / "server.pem", folder / "server.key")
         port = bus.place.servers[0].cluster_port
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             reader, writer = await asyncio.open_connection("localhost", port, ssl=tls)
             try:
                 said = await reader.readline()

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import nkeys
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -66,7 +66,7 @@ async def test_a_node_goes_on_with_its_last_credentials_while_the_file_is_incomp
     )
     creds.write_text(complete)
     async with NatsServer.start(tmp_path, more=more) as server:
-        config = BusConfig(url=server.url, credentials_file=creds, publish_timeout_s=20 * PATIENCE)
+        config = BusConfig(url=server.url, credentials_file=creds, publish_timeout_s=TIMEOUT_S)
         async with NatsBus.connect(config) as bus:
             await bus.ensure_streams((WORK,))
             await bus.publish("work.1", b"before")

@@ -50,6 +50,7 @@ class Mirror:
             with suppress(ConnectionError):
                 while True:
                     await response.write(DATA if request.path == "/endless" else b"b")
+                    # Real time: the mirror trickles its response.
                     await asyncio.sleep(0.01)
             return response
         return {

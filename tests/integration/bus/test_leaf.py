@@ -1,6 +1,5 @@
 """A site's own server, linked to the others: its nodes work as everybody's, and its owner gains nothing by it."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,7 +10,6 @@ from secured_bus import (
     ALICE,
     BOB,
     HOSTS,
-    PATIENCE_S,
     SecuredBus,
     agent,
     aggregator,
@@ -25,6 +23,7 @@ from secured_bus import (
     site,
     until,
 )
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.node_health import find_denied_subjects
@@ -66,7 +65,7 @@ async def sites(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
 )
 async def test_a_site_s_nodes_work_with_a_cluster(tmp_path: Path, behind: tuple[BusMember, ...]) -> None:
     async with secured_bus(tmp_path, place=await cluster(*behind)) as bus:
-        patience = {"publish_timeout_s": PATIENCE_S}
+        patience = {"publish_timeout_s": TIMEOUT_S}
         asking, alice = (
             await bus.connect(aggregator(), **patience),
             await bus.connect(agent(ALICE), **patience),
@@ -140,7 +139,7 @@ async def test_hub_enforces_permissions_that_a_leaf_server_omits(sites: Sites) -
         assert await next_of(answers) == (answer(BOB), b"truly Bob's")
         await sites.alice.publish(answer(ALICE), b"mine")
         assert await next_of(answers) == (answer(ALICE), b"mine")
-        heard = [await overheard.next_msg(timeout=PATIENCE_S) for _ in range(overheard.pending_msgs)]
+        heard = [await overheard.next_msg(timeout=TIMEOUT_S) for _ in range(overheard.pending_msgs)]
         assert b"truly Bob's" not in {message.data for message in heard}
     console = await sites.bus.connect(observer())
     assert [kept async for kept in console.read("PHASES", (">",))] == []
@@ -155,6 +154,4 @@ async def test_operator_key_cannot_authenticate_a_leaf_server(sites: Sites) -> N
     (server.folder / "key.conf").write_text(f"nkey: {seed.read_text('ascii')}", "ascii")
     before = len(sites.bus.server.log.read_text())
     await server.start_process()
-    async with asyncio.timeout(PATIENCE_S):
-        while "authentication error" not in sites.bus.server.log.read_text()[before:]:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: "authentication error" in sites.bus.server.log.read_text()[before:])

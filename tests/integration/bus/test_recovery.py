@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from effort import PATIENCE
 from secured_bus import (
     AGGREGATOR,
     ALICE,
@@ -26,6 +25,7 @@ from secured_bus import (
     until,
 )
 from structlog.testing import capture_logs
+from waiting import eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import Delivery
@@ -37,7 +37,7 @@ from hourglass.testing.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address
 from messages.subjects import STREAMS, aggregator_consumer_name
 
-pytestmark = pytest.mark.timeout(240 * PATIENCE)
+pytestmark = pytest.mark.timeout(240)
 
 AGGREGATORS = (AGGREGATOR, Address(b"\x98" * 20))
 STEP_DOWN_S = 22.0
@@ -74,9 +74,11 @@ class Cluster:
 
     async def until_healthy(self, name: str) -> None:
         (port,) = (server.monitor_port for server in self.bus.place.servers if server.name == name)
-        async with asyncio.timeout(ELECTION_S):
-            while await asyncio.to_thread(check_node, f"http://127.0.0.1:{port}/healthz") is not None:
-                await asyncio.sleep(0.1)
+
+        async def is_healthy() -> bool:
+            return await asyncio.to_thread(check_node, f"http://127.0.0.1:{port}/healthz") is None
+
+        await eventually(is_healthy)
 
     @property
     def replacements(self) -> int:
@@ -102,6 +104,7 @@ async def running(tmp_path: Path) -> AsyncIterator[Cluster]:
                 with suppress(BusError):
                     await alice.publish(answer(ALICE), b"%d" % number)
                     running.confirmed.append(b"%d" % number)
+                # Real time: the pause sets the rate of the load.
                 await asyncio.sleep(0.2)
 
         stack.push_async_callback(end, asyncio.create_task(keep_answering()))
@@ -129,6 +132,7 @@ async def test_responses_resume_while_the_third_server_stays_down(
     servers, clock = await running.leader_first(), asyncio.get_running_loop().time
     for index in lost:
         await servers[index].kill()
+    # Real time: the outage is measured against the servers' election timers.
     await asyncio.sleep(down_s)
     for index in returning:
         await servers[index].start_process()
@@ -141,10 +145,12 @@ async def test_responses_resume_while_the_third_server_stays_down(
     await servers[lost[-1]].start_process()
     for name in running.bus.servers:
         await running.until_healthy(name)
-    async with asyncio.timeout(ELECTION_S):
-        while (config := (await running.responses())["config"])["num_replicas"] < 3:
-            await asyncio.sleep(0.2)
-    assert config["storage"] == "memory"
+
+    async def replicated_config() -> dict[str, Any] | None:
+        config = (await running.responses())["config"]
+        return config if config["num_replicas"] >= 3 else None
+
+    assert (await eventually(replicated_config))["storage"] == "memory"
     await running.until_answers_arrive()
 
 
@@ -152,6 +158,7 @@ async def test_responses_resume_while_the_third_server_stays_down(
 async def test_losing_one_server_keeps_the_stored_responses(running: Cluster) -> None:
     created = (await running.responses())["created"]
     await (await running.leader_first())[0].kill()
+    # Real time: the outage must outlast the time after which a node replaces a stuck stream.
     await asyncio.sleep(STUCK_S + MAJORITY_GRACE_S)
     await running.until_answers_arrive()
     assert (await running.responses())["created"] == created

@@ -1,12 +1,14 @@
 """Certificates are renewed while servers and nodes go on."""
 
 import asyncio
+import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 from secured_bus import ALICE, ELECTION_S, agent, aggregator, cluster, request, secured_bus
 from typer.testing import CliRunner
+from waiting import eventually
 
 from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.server_files import ServerFiles
@@ -24,7 +26,8 @@ async def test_the_command_renews_a_running_server_s_certificate_and_no_node_is_
         anne = await bus.connect(aggregator())
         await anne.ensure_streams(STREAMS)
         before = await anne.certificate_expiry()
-        await asyncio.sleep(1)  # Certificates count whole seconds.
+        issued_by = int(time.time())
+        await eventually(lambda: int(time.time()) > issued_by)  # Certificates count whole seconds.
 
         renewed = await asyncio.to_thread(
             CliRunner().invoke, app, ["bus", "renew", str(tmp_path)], catch_exceptions=False

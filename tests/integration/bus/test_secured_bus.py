@@ -13,7 +13,6 @@ from secured_bus import (
     ALICE,
     BOB,
     HOSTS,
-    PATIENCE_S,
     SecuredBus,
     agent,
     aggregator,
@@ -25,11 +24,11 @@ from secured_bus import (
     secured_bus,
     site,
 )
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig, BusTlsConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import inbox_prefix
-from hourglass.bus.nats_consumer import ACK_WAIT_S
 from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.permissions import (
     consumer_name,
@@ -63,7 +62,7 @@ async def bus(tmp_path: Path) -> AsyncIterator[SecuredBus]:
 
 async def refusal(deed: Awaitable[Any]) -> BusError:
     with pytest.raises(BusError) as caught:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             await deed
     return caught.value
 
@@ -77,7 +76,7 @@ async def ask(node: NatsBus, subject: str) -> None:
 async def listen(node: NatsBus, subject: str) -> None:
     async with node.refusals.raise_on_rejection():
         await node.client.subscribe(subject)
-        await asyncio.sleep(NEVER_S)
+        await asyncio.Future()
 
 
 async def test_requests_and_answers_travel(bus: SecuredBus) -> None:
@@ -105,9 +104,11 @@ async def test_acknowledgements_arrive_as_nats_2_16_wants_them(tmp_path: Path, i
             await asking.publish(request(), b"work")
             assert await next_of(requests) == (request(), b"work")
             name = consumer_name(ALICE_S, inbox_prefix(alice.config))
-            async with asyncio.timeout(PATIENCE_S):
-                while (await console.jetstream.consumer_info("PHASES", name)).num_ack_pending:
-                    await asyncio.sleep(0.05)
+
+            async def is_acknowledged() -> bool:
+                return not (await console.jetstream.consumer_info("PHASES", name)).num_ack_pending
+
+            await eventually(is_acknowledged)
 
 
 async def test_a_node_changes_its_key_when_it_likes_while_both_hold(bus: SecuredBus, tmp_path: Path) -> None:
@@ -184,9 +185,7 @@ async def test_an_operator_s_connection_has_few_subscriptions(bus: SecuredBus) -
     closed = alice.client
     for _ in range(200):
         await closed.subscribe(closed.new_inbox())
-    async with asyncio.timeout(PATIENCE_S):
-        while "maximum subscriptions exceeded" not in bus.server.log.read_text():
-            await asyncio.sleep(0.01)
+    await eventually(lambda: "maximum subscriptions exceeded" in bus.server.log.read_text())
 
 
 @pytest.mark.parametrize("subject", [">", "attest.>", answer(BOB), "_INBOX.>", "bob's inbox"])
@@ -259,9 +258,13 @@ async def test_reply_subject_cannot_publish_on_other_nodes_subjects(bus: Secured
 
 
 @pytest.mark.parametrize("way", ["as an answer", "unasked"])
-async def test_operator_cannot_drain_other_nodes_consumers(bus: SecuredBus, way: str) -> None:
+async def test_operator_cannot_drain_other_nodes_consumers(
+    bus: SecuredBus, way: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Whatever comes to where a consumer's messages are asked for takes one, as a question of its node's would."""
     asking, bob, alice = [await bus.connect(one) for one in (aggregator(), agent(BOB), agent(ALICE))]
+    # A drained message must not be redelivered while the test waits.
+    monkeypatch.setattr("hourglass.bus.nats_consumer.ACK_WAIT_S", 2 * TIMEOUT_S)
     await asking.ensure_streams(STREAMS)
     async with (
         hearing(bob, "PHASES", BOB_S) as requests,
@@ -280,7 +283,7 @@ async def test_operator_cannot_drain_other_nodes_consumers(bus: SecuredBus, way:
         for number in range(5):
             await asking.publish(request(), b"%d" % number)
             await bob.publish(answer(BOB), b"%d" % number)
-        async with asyncio.timeout(ACK_WAIT_S / 2):
+        async with asyncio.timeout(TIMEOUT_S):
             assert [(await requests.get()).data for _ in range(5)] == [b"0", b"1", b"2", b"3", b"4"]
             assert [(await answers.get()).data for _ in range(5)] == [b"0", b"1", b"2", b"3", b"4"]
 
@@ -330,10 +333,11 @@ async def pull_into(node: NatsBus, who: BusMember, subject: str, **config: Any) 
         name = ephemeral_consumer_name(inbox_prefix(node.config))
         made, config = reader_create_subject("PHASES", name), {"name": name, **config}
     wanted = {"stream_name": "PHASES", "config": {"ack_policy": "none", **config}}
-    told = await node.client.request(made, json.dumps(wanted).encode(), timeout=PATIENCE_S)
+    told = await node.client.request(made, json.dumps(wanted).encode(), timeout=TIMEOUT_S)
     assert "error" not in json.loads(told.data)
     await node.client.publish(pull_subject("PHASES", name), b'{"batch": 100, "no_wait": true}', reply=subject)
     await node.client.flush()
+    # Real time: the server's internal queues have no common order, so no later reply is a marker.
     await asyncio.sleep(SETTLED_S)
 
 

@@ -2,8 +2,6 @@
 
 import asyncio
 import json
-import subprocess
-import sys
 from collections.abc import AsyncIterator
 from hashlib import sha256
 from pathlib import Path
@@ -13,6 +11,7 @@ from unittest.mock import Mock
 
 import nats.js.errors
 import pytest
+from commands import run
 from secured_bus import (
     ALICE,
     BOB,
@@ -31,6 +30,7 @@ from secured_bus import (
     secured_bus,
     site,
 )
+from waiting import TIMEOUT_S
 
 from hourglass.bus.buckets import CHUNK_BYTES, MIB, Bucket, get_message
 from hourglass.bus.config import BusConfig
@@ -151,7 +151,7 @@ async def test_bucket_can_shrink_below_its_contents(bus: SecuredBus, restart: bo
 
 async def test_publishing_again_restores_a_wiped_bus(bus: SecuredBus) -> None:
     carol, alice = [
-        await store_of(bus, member, publish_timeout_s=15) for member in (author(CAROL), agent(ALICE))
+        await store_of(bus, member, publish_timeout_s=TIMEOUT_S) for member in (author(CAROL), agent(ALICE))
     ]
     await carol.put(CAROL, bundle(0))
     await bus.server.stop()
@@ -182,6 +182,7 @@ async def test_only_the_author_writes_a_bucket(bus: SecuredBus) -> None:
         ):
             await node.client.publish(target, b"")
             await node.client.publish(get_message(Bucket(allowed).stream), b'{"seq": 1}', reply=target)
+    # Real time: the server's internal queues have no common order, so no later reply is a marker.
     await asyncio.sleep(SETTLED_S)
     after = await carol.connection.fetch_stream_info(BUCKET.stream)
     assert before is not None
@@ -234,6 +235,7 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
         await carol.client.publish("$JS.API.CONSUMER.NAMES.PHASES", b"", reply=target)
     await alice.client.publish(get_message(BUCKET.stream), b'{"seq": 1}', reply=answer(BOB))
     await alice.publish(answer(ALICE), b"later")
+    # Real time: the server's internal queues have no common order, so no later reply is a marker.
     await asyncio.sleep(SETTLED_S)
     assert [kept.data async for kept in console.read("PHASES", (">",))] == [b"request"]
     assert [kept.data async for kept in console.read("RESPONSES", (">",))] == [b"response", b"later"]
@@ -262,6 +264,7 @@ async def test_author_cannot_configure_a_stream(bus: SecuredBus) -> None:
         query = json.dumps({"seq": stored.seq}).encode()
         await carol.client.publish(get_message(BUCKET.stream), query, reply=subject)
         await carol.client.publish(f"$JS.API.STREAM.INFO.{BUCKET.stream}", b"", reply=subject)
+    # Real time: the server's internal queues have no common order, so no later reply is a marker.
     await asyncio.sleep(SETTLED_S)
     after = await carol.fetch_stream_info(BUCKET.stream)
     assert after is not None
@@ -287,8 +290,7 @@ async def test_author_cannot_exceed_the_storage_limit(bus: SecuredBus) -> None:
 
 async def test_administrator_creates_buckets_with_the_command(tmp_path: Path) -> None:
     async def hourglass(*arguments: str) -> Any:
-        command = (str(Path(sys.executable).with_name("hourglass")), "bus", *arguments, "-o", "json")
-        done = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=False)
+        done = await asyncio.to_thread(run, "bus", *arguments, "-o", "json", cwd=tmp_path)
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 

@@ -13,7 +13,6 @@ import pytest
 from secured_bus import (
     AGGREGATOR,
     ALICE,
-    PATIENCE_S,
     SecuredBus,
     agent,
     aggregator,
@@ -24,6 +23,7 @@ from secured_bus import (
     secured_bus,
 )
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error
@@ -89,12 +89,12 @@ async def test_an_aggregator_cannot_reconfigure_seal_purge_or_delete_a_stream(bu
             ):
                 with pytest.raises(BusError) as caught:
                     await node.api_request(
-                        f"$JS.API.STREAM.{verb}.{stream}", json.dumps(body).encode(), PATIENCE_S
+                        f"$JS.API.STREAM.{verb}.{stream}", json.dumps(body).encode(), TIMEOUT_S
                     )
                 assert caught.value.reason is Reason.BUS_DENIED
             again = json.dumps(config | {"max_msgs": 1}).encode()
             with pytest.raises((BusError, *Error)):
-                await node.api_request(f"$JS.API.STREAM.CREATE.{stream}", again, PATIENCE_S)
+                await node.api_request(f"$JS.API.STREAM.CREATE.{stream}", again, TIMEOUT_S)
     assert {stream.name: await describe(admin, stream.name) for stream in STREAMS} == before
 
 
@@ -110,7 +110,7 @@ async def test_an_aggregator_cannot_delete_a_stream_through_a_reply_subject(bus:
     for verb in ("PURGE", "DELETE"):
         await node.client.publish(pull, body, reply=f"$JS.API.STREAM.{verb}.{PHASES.name}")
     # The server answers a consumer's pulls in order.
-    assert not (await node.client.request(pull, body, PATIENCE_S)).data
+    assert not (await node.client.request(pull, body, TIMEOUT_S)).data
     assert await describe(node, PHASES.name) == before
 
 
@@ -129,6 +129,7 @@ async def test_an_aggregator_cannot_delete_a_stream_through_a_push_consumer(bus:
     consumer = json.dumps({"stream_name": RESPONSES.name, "config": config}).encode()
     with suppress(*Error):
         await node.api_request(durable_create_subject(RESPONSES.name, name), consumer)
+    # Real time: the consumer must last for several of the server's heartbeats.
     await asyncio.sleep(0.5)
     assert await describe(node, PHASES.name) == before
 

@@ -4,7 +4,8 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from secured_bus import ALICE, PATIENCE_S, SET, agent, aggregator, answer, cluster, secured_bus
+from secured_bus import ALICE, SET, agent, aggregator, answer, cluster, secured_bus
+from waiting import TIMEOUT_S
 
 from aggregator.sources.stream_hints import list_stored_hints
 from hourglass.bus.nats import NatsBus
@@ -23,7 +24,7 @@ async def store_subjects(bus: NatsBus, numbers: range, padding: str = "") -> Non
 
 async def test_the_listing_is_complete_up_to_its_limit(tmp_path: Path) -> None:
     async with secured_bus(tmp_path) as bus:
-        node = await bus.connect(aggregator(), publish_timeout_s=PATIENCE_S)
+        node = await bus.connect(aggregator(), publish_timeout_s=TIMEOUT_S)
         await node.ensure_streams(STREAMS)
         assert await list_stored_hints(node) == []
         await store_subjects(node, range(MAX_LISTED_SUBJECTS))
@@ -44,7 +45,8 @@ async def test_stored_subjects_do_not_disconnect_a_leaf(
     place = await cluster(aggregator(), agent(ALICE))
     async with secured_bus(tmp_path, aggregator(), OTHER, agent(ALICE), place=place) as bus:
         nodes = [
-            await bus.connect(member, publish_timeout_s=30) for member in (OTHER, aggregator(), agent(ALICE))
+            await bus.connect(member, publish_timeout_s=TIMEOUT_S)
+            for member in (OTHER, aggregator(), agent(ALICE))
         ]
         for node in nodes:
             await node.ensure_streams(STREAMS)

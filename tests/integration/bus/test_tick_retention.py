@@ -1,6 +1,5 @@
 """A stream's ticks expire on a real server, and leave other executions' messages and earlier releases alone."""
 
-import asyncio
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -8,7 +7,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from secured_bus import ALICE, PATIENCE_S, agent, aggregator, answer, cluster, request, secured_bus
+from secured_bus import ALICE, agent, aggregator, answer, cluster, request, secured_bus
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -28,9 +28,10 @@ def of_other_execution(subject: str) -> str:
 
 
 async def until_stored(bus: NatsBus, stream: str, expected: dict[str, int]) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while await bus.count_by_subject(stream, ">") != expected:
-            await asyncio.sleep(0.1)
+    async def is_stored() -> bool:
+        return await bus.count_by_subject(stream, ">") == expected
+
+    await eventually(is_stored)
 
 
 async def diagnose(bus: NatsBus) -> CheckResult:
@@ -45,7 +46,7 @@ async def test_ticks_do_not_displace_another_execution(tmp_path: Path, is_cluste
     small = tuple(replace(spec, max_bytes=25 * len(TICK)) for spec in STREAMS)
     async with secured_bus(tmp_path, *AGGREGATORS, agent(ALICE), place=place) as bus:
         first, second, alice = [
-            await bus.connect(member, publish_timeout_s=PATIENCE_S) for member in (*AGGREGATORS, agent(ALICE))
+            await bus.connect(member, publish_timeout_s=TIMEOUT_S) for member in (*AGGREGATORS, agent(ALICE))
         ]
         await first.ensure_streams(small)
         requests, responses = of_other_execution(request("tick")), of_other_execution(answer(ALICE))

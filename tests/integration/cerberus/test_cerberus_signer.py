@@ -1,13 +1,14 @@
 """A BLS key in a remote signer: a gRPC server that speaks Cerberus' protocol and shares no code with the client."""
 
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from cerberus_server import API_KEY, MCL, PASSWORD, TLS, Cerberus, response, serving
+from closed_port import CLOSED_ADDRESS
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.bls.curve import SUBGROUP_ORDER, G1Point, hash_to_g1
 from hourglass.bls.signatures import SecretKey, sign
@@ -50,7 +51,7 @@ def configure(tmp_path: Path) -> Callable[..., CerberusConfig]:
             "address": f"127.0.0.1:{port}",
             "public_key": "0x" + SECRET.public_key(MCL).key_data.hex(),
             "plaintext": True,
-            "timeout_s": 5.0,
+            "timeout_s": TIMEOUT_S,
             **files,
             **others,
         }
@@ -166,19 +167,14 @@ def test_a_server_that_is_away_is_unreachable_and_used_again_when_it_is_back(con
             signer.sign(DIGEST)
         assert caught.value.reason is Reason.SIGNER_UNREACHABLE
         with serving(Cerberus(SECRET), port=port):
-            assert eventually(signer) == sign(SECRET, DIGEST, MCL)
+            assert eventually_blocking(lambda: try_signing(signer)) == sign(SECRET, DIGEST, MCL)
 
 
-def eventually(signer: CerberusSigner) -> G1Point:
-    """Its signature, within seconds."""
-    ends = time.monotonic() + 10
-    while True:
-        try:
-            return signer.sign(DIGEST)
-        except SignerError:
-            if time.monotonic() > ends:
-                raise
-            time.sleep(0.05)
+def try_signing(signer: CerberusSigner) -> G1Point | None:
+    try:
+        return signer.sign(DIGEST)
+    except SignerError:
+        return None
 
 
 def test_over_tls_the_server_is_who_the_certificate_says(configure: Configure) -> None:
@@ -259,6 +255,6 @@ def test_a_file_that_is_not_there_is_named(configure: Configure, tmp_path: Path,
 def test_both_roots_have_their_id() -> None:
     """Negating a key flips its root, and with that the top bits of its id only."""
     negated = SecretKey(SUBGROUP_ORDER - SECRET.scalar).public_key(MCL)
-    config = CerberusConfig(address="a:1", public_key=negated.key_data.hex(), plaintext=True)
+    config = CerberusConfig(address=CLOSED_ADDRESS, public_key=negated.key_data.hex(), plaintext=True)
     with CerberusSigner.open(config, MCL) as signer:
         assert signer.key_id == "e" + KEY_ID[1:]

@@ -12,6 +12,7 @@ from effort import share
 from hypothesis import HealthCheck, assume, example, given, settings
 from hypothesis import strategies as st
 from verifier import published
+from waiting import TIMEOUT_S
 
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.operator_table import OperatorTable
@@ -101,7 +102,7 @@ async def running() -> AsyncIterator[Open]:
             rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
         )
         async with EvmChain.connect(config) as chain:
-            sender = TransactionSender(chain, deployed.admin, timeout_s=10)
+            sender = TransactionSender(chain, deployed.admin, timeout_s=TIMEOUT_S)
             registered = (await sender.send(RegisterWorkflow(definition, ()))).events[0].event
             assert isinstance(registered, WorkflowRegistered)
             started = (await sender.send(ExecuteWorkflow(registered.workflow_id, b""))).events[0].event

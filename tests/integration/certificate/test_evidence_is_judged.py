@@ -8,6 +8,7 @@ from pathlib import Path
 import commands
 import pytest
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import message_hash
@@ -46,7 +47,7 @@ async def network(shared_chain: SharedChain) -> AsyncIterator[tuple[DevelopmentC
 
 
 async def started(chain: EvmChain, deployed: Deployment) -> ExecutionId:
-    sender = TransactionSender(chain, deployed.admin, timeout_s=10)
+    sender = TransactionSender(chain, deployed.admin, timeout_s=TIMEOUT_S)
     (registered,) = (await sender.send(RegisterWorkflow(ONE_PHASE))).events
     assert isinstance(registered.event, WorkflowRegistered)
     receipt = await sender.send(ExecuteWorkflow(registered.event.workflow_id, b"payload"))
@@ -123,7 +124,10 @@ async def test_two_values_of_a_tick_are_slashed_once_and_only_after_a_commitment
     shared_chain: SharedChain,
 ) -> None:
     async with network(shared_chain) as (anvil, deployed, chain):
-        judge, sender = Judge(chain, deployed.judge), TransactionSender(chain, deployed.admin, timeout_s=10)
+        judge, sender = (
+            Judge(chain, deployed.judge),
+            TransactionSender(chain, deployed.admin, timeout_s=TIMEOUT_S),
+        )
         earlier = await equivocation(chain, await started(chain, deployed), (1, 2), tick=3)
         await anvil.fund(OPERATORS[LIAR], 10**18)
         await anvil.request("anvil_impersonateAccount", str(OPERATORS[LIAR]))

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
+from waiting import TIMEOUT_S, eventually
+
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Batch, Receipt, SubmitPhaseResult
@@ -41,7 +43,7 @@ async def submissions(
 
 
 async def send_all(world: ChainUnderTest, calls: list[SubmitPhaseResult]) -> list[Receipt | BaseException]:
-    sender = TransactionSender(world.chain, world.admin, timeout_s=20)
+    sender = TransactionSender(world.chain, world.admin, timeout_s=TIMEOUT_S)
     return await asyncio.gather(*map(sender.send, calls), return_exceptions=True)
 
 
@@ -64,7 +66,10 @@ async def test_strangers_results_share_no_transaction_with_others_and_are_counte
     calls = await submissions(world, 4)
     free, own = calls[:2], calls[2:]
     sender = TransactionSender(
-        world.chain, world.admin, timeout_s=20, spending=SpendingLimits(third_party_budget=Budget(10**18))
+        world.chain,
+        world.admin,
+        timeout_s=TIMEOUT_S,
+        spending=SpendingLimits(third_party_budget=Budget(10**18)),
     )
     sent = [sender.send(call, TransactionCause.STRANGER) for call in free] + [
         sender.send(call) for call in own
@@ -130,10 +135,7 @@ async def test_only_contested_results_are_simulated_after_what_waits_in_the_pool
 
 async def mined(world: ChainUnderTest, batch: Batch, plan: TransactionPlan) -> Receipt:
     tx_hash = await world.chain.send(batch, plan, world.admin)
-    async with asyncio.timeout(20):
-        while (receipt := await world.chain.receipt(tx_hash)) is None:
-            await asyncio.sleep(0.01)
-    return receipt
+    return await eventually(lambda: world.chain.receipt(tx_hash))
 
 
 async def test_a_state_machine_without_batches_gets_each_result_by_itself() -> None:

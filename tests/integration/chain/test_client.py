@@ -9,6 +9,9 @@ from functools import partial
 from typing import Any
 
 import pytest
+from pacing import skip_time
+from shared_chain import SharedChain
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, FeeQuote
 from hourglass.chain.client import EvmChain
@@ -22,9 +25,7 @@ from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, operator_registrations
-from hourglass.testing.deployment import deploy_local
+from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,
@@ -101,12 +102,12 @@ async def well(request: dict[str, Any]) -> bytes:
             return refused(-32601, "the method does not exist")
 
 
-def config(url: str, chain_id: int = 31_337, timeout_s: float = 5.0) -> ChainConfig:
+def config(url: str, chain_id: int = 31_337, timeout_s: float = TIMEOUT_S) -> ChainConfig:
     return ChainConfig(rpc_url=url, chain_id=chain_id, state_machine=MACHINE, request_timeout_s=timeout_s)
 
 
 @asynccontextmanager
-async def connected(answer: Answer, timeout_s: float = 5.0) -> AsyncIterator[EvmChain]:
+async def connected(answer: Answer, timeout_s: float = TIMEOUT_S) -> AsyncIterator[EvmChain]:
     """Connected to an endpoint that was well, and from then on answers so."""
     healthy = True
 
@@ -186,17 +187,18 @@ async def test_where_the_endpoint_of_the_stake_s_chain_is_no_chain_that_one_is_n
     assert error.value.reason is Reason.CHAIN_UNREACHABLE
 
 
-async def test_an_address_without_a_contract_is_refused() -> None:
-    async with Anvil.start() as anvil:
+async def test_an_address_without_a_contract_is_refused(shared_chain: SharedChain) -> None:
+    async with shared_chain.as_deployed() as (anvil, _):
         with pytest.raises(ChainError) as error:
             async with EvmChain.connect(config(anvil.rpc_url)):
                 pass
     assert error.value.reason is Reason.CONTRACT_MISSING
 
 
-async def test_another_contract_is_no_state_machine_nor_is_the_one_behind_the_proxy() -> None:
-    async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
+async def test_another_contract_is_no_state_machine_nor_is_the_one_behind_the_proxy(
+    shared_chain: SharedChain,
+) -> None:
+    async with shared_chain.as_deployed() as (anvil, deployed):
         behind = await anvil.request("eth_getStorageAt", str(deployed.state_machine), PROXIED, "latest")
         for address in (f"0x{behind[-40:]}", str(deployed.operator_table)):
             wrong = config(anvil.rpc_url).model_copy(update={"state_machine": address})
@@ -225,10 +227,11 @@ async def test_an_endpoint_that_hangs_costs_its_time_limit_and_no_more() -> None
     never = asyncio.Event()
 
     async def hang(_request: dict[str, Any]) -> bytes:
+        skip_time(3_600)
         await never.wait()
         return b""
 
-    async with connected(hang, timeout_s=0.05) as chain:
+    async with connected(hang, timeout_s=3_600) as chain:
         with pytest.raises(ChainError) as error:
             await chain.head()
         never.set()
@@ -565,7 +568,9 @@ async def test_a_receipt_wakes_a_watcher_that_has_not_seen_its_block() -> None:
             asyncio.create_task(chain.head_notifier.wait(0, BlockNumber(seen), 1e9)) for seen in (1, 2)
         )
         await chain.receipt(TxHash(b"\x02"))
-        done, _ = await asyncio.wait((behind, current), timeout=10, return_when=asyncio.FIRST_COMPLETED)
+        done, _ = await asyncio.wait(
+            (behind, current), timeout=TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED
+        )
         current.cancel()
     assert done == {behind}
 

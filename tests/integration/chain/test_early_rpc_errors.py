@@ -4,7 +4,7 @@ import asyncio
 import json
 
 import pytest
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 from websockets.asyncio.server import serve
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError
@@ -24,13 +24,14 @@ async def test_an_early_error_reaches_its_request_and_keeps_the_connection(monke
 
     async def send_slowly(manager, method, parameters):
         request = await send(manager, method, parameters)
+        # Real time: the slow sender is the injected fault.
         await asyncio.sleep(0.1)
         return request
 
     monkeypatch.setattr(RequestManager, "send", send_slowly)
     async with serve(revert, "127.0.0.1", 0) as server:
         url = f"ws://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        async with open_without_middleware(url, 5 * PATIENCE, {}) as requests:
+        async with open_without_middleware(url, TIMEOUT_S, {}) as requests:
             for _ in range(2):
                 with pytest.raises(RpcRefusedError) as refused:
                     await requests.request("eth_call", {}, "latest")

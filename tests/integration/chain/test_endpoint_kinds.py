@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from aiohttp import web
-from effort import PATIENCE
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S
 from web_server import listening
 
 from hourglass.chain.client import EvmChain
@@ -28,7 +28,6 @@ SECRET = "Bearer 5ec2e7-t0ken"
 WANTED = {"Authorization": SECRET, "X-Api-Key": "0ther-5ec2e7"}
 LINES = "".join(f"{name}: {value}\n" for name, value in WANTED.items())
 VARIABLE = "HEADERS_OF_A_TEST"
-TIMEOUT_S = 20.0 * PATIENCE
 
 Guarded = Callable[[], AbstractAsyncContextManager[tuple[ChainUnderTest, EndpointProxy]]]
 

@@ -8,9 +8,10 @@ from functools import partial
 from typing import Any
 
 import pytest
-from effort import PATIENCE
 from faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from pacing import skip_time
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
@@ -27,7 +28,6 @@ from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, OperatorSetId
 
 KEY = "v3/4f2c-very-secret"
-TIMEOUT_S = 20.0 * PATIENCE
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,11 +69,15 @@ def several(shared_chain: SharedChain) -> Callable[..., AbstractAsyncContextMana
 
 @pytest.mark.parametrize("fault", [{"errs": True}, {"stalls": True}, {"refuses": "over the limit"}], ids=str)
 async def test_failed_endpoint_fails_over_to_the_next(fault: dict[str, Any], several) -> None:
-    async with several(2, request_timeout_s=2 * PATIENCE) as net:
+    async with several(2, request_timeout_s=TIMEOUT_S) as net:
         head = await net.chain.head()
         for name, value in fault.items():
             setattr(net.endpoints[0], name, value)
-        assert await net.chain.head() == head
+        reading = asyncio.create_task(net.chain.head())
+        if net.endpoints[0].stalls:
+            await net.endpoints[0].until_requested("eth_getBlockByNumber")
+            skip_time(TIMEOUT_S)
+        assert await reading == head
         assert net.endpoints[1].asked["eth_getBlockByNumber"] > 0
 
 
@@ -97,13 +101,15 @@ async def test_with_every_endpoint_down_it_says_so_and_recovers_with_the_first_t
         assert down.value.reason is Reason.CHAIN_UNREACHABLE
         assert KEY not in str(down.value)
         net.endpoints[1].errs = False
-        async with asyncio.timeout(TIMEOUT_S):
-            while True:
-                try:
-                    await net.chain.head()
-                    break
-                except ChainError:
-                    await asyncio.sleep(0.01)
+
+        async def has_recovered() -> bool:
+            try:
+                await net.chain.head()
+            except ChainError:
+                return False
+            return True
+
+        await eventually(has_recovered)
 
 
 async def test_a_transaction_that_one_endpoint_swallows_arrives_through_another(several) -> None:
@@ -267,10 +273,8 @@ async def test_a_watcher_whose_endpoint_dies_goes_on_at_one_that_lags_and_skips_
         net.endpoints[0].errs = True
         for number in range(4, 8):
             await net.world.send(ExecuteWorkflow(workflow, bytes([number])))
-            await asyncio.sleep(0.03)
-        async with asyncio.timeout(TIMEOUT_S):
-            while not net.endpoints[1].asked["eth_getLogs"]:
-                await asyncio.sleep(0.01)
+            await net.endpoints[1].until_requested("eth_getBlockByNumber")
+        await eventually(lambda: net.endpoints[1].asked["eth_getLogs"])
         net.endpoints[1].lag = 0
         await _until_seen(net, seen)
         following.cancel()
@@ -336,9 +340,7 @@ async def test_an_endpoint_of_another_chain_is_refused_at_the_start(several) -> 
 async def _until_seen(net: Several, seen: list[LoggedEvent]) -> None:
     head = (await net.world.chain.head()).number
     truth = await net.world.chain.events(await net.world.chain.start_block(), head)
-    async with asyncio.timeout(TIMEOUT_S):
-        while len(seen) < len(truth):
-            await asyncio.sleep(0.01)
+    await eventually(lambda: len(seen) >= len(truth))
     assert seen == list(truth)
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 from fee_vaults import MILLI_ETHER, PRICES, set_schedule
+from waiting import TIMEOUT_S
 
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.ecdsa import address_of, sign_digest
@@ -61,7 +62,7 @@ async def test_who_signed_shares_the_pool_by_stake_and_takes_it_out() -> None:
             rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
         )
         async with EvmChain.connect(config) as chain:
-            sender = TransactionSender(chain, deployed.admin, timeout_s=10)
+            sender = TransactionSender(chain, deployed.admin, timeout_s=TIMEOUT_S)
             vault = FeeVault(chain, deployed.fee_vault)
             await set_schedule(vault, deployed.admin, PRICES)
             await sender.send(RegisterWorkflow(WORKFLOW, value_wei=PRICES.workflow_fee))
@@ -98,7 +99,7 @@ async def test_the_verifier_that_is_named_stays() -> None:
             rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
         )
         async with EvmChain.connect(config) as chain:
-            sender = TransactionSender(chain, deployed.admin, timeout_s=10)
+            sender = TransactionSender(chain, deployed.admin, timeout_s=TIMEOUT_S)
             again = chain.machine.encode_call("setEcdsaVerifier", str(deployed.ecdsa_table))
             with pytest.raises(RevertedError) as refused:
                 await sender.send(CallContract(deployed.state_machine, again))

@@ -5,9 +5,11 @@ import os
 import signal
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
-from effort import PATIENCE
+from pacing import mine_until_done
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.anvil.installation import find_anvil
@@ -192,6 +194,7 @@ async def test_blocks_that_are_replaced_while_transactions_rush_in_leave_a_whole
             async with asyncio.TaskGroup() as payments:
                 for account in accounts:
                     payments.create_task(pay(account))
+                # Real time: the pause must outlast anvil's block time.
                 await asyncio.sleep(1.1)
                 os.kill(anvil.pid, signal.SIGCONT)
                 await anvil.reorg(1)
@@ -205,15 +208,15 @@ async def test_what_the_chain_has_lost_is_sent_again() -> None:
         await anvil.set_automine(False)
         script = await DeploymentScript.for_account(anvil, anvil.accounts[0])
         first, second = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
-        async with asyncio.timeout(60 * PATIENCE), asyncio.TaskGroup() as group:
+        async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
             running = group.create_task(script.run())
-            while not (waiting := (await anvil.request("txpool_content"))["pending"]):
-                await asyncio.sleep(0.01)
-            for by_nonce in waiting.values():
+
+            async def pending() -> dict[str, Any]:
+                return (await anvil.request("txpool_content"))["pending"]
+
+            for by_nonce in (await eventually(pending)).values():
                 await anvil.request("anvil_dropTransaction", by_nonce["0"]["hash"])
-            while not running.done():
-                await anvil.mine()
-                await asyncio.sleep(0.1)
+            await mine_until_done(anvil, running)
         for address in (first, second):
             assert await anvil.request("eth_getCode", str(address), "latest") != "0x"
 

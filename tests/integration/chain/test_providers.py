@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from aiohttp import web
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 from web_server import listening
 
 from hourglass.chain.config import EndpointConfig
@@ -16,7 +16,6 @@ from hourglass.chain.endpoints.web3_provider import open_web3
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
-TIMEOUT_S = 10.0 * PATIENCE
 RANGE = {"fromBlock": "0x0", "toBlock": "0x2710"}
 TOO_MANY_BLOCKS = {"code": -32600, "message": "eth_getLogs is limited to 10 blocks on the free plan"}
 TOO_MANY_REQUESTS = {"code": 429, "message": "Your app has exceeded its compute units per second capacity"}

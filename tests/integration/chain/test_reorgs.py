@@ -1,14 +1,15 @@
 """Reorgs of 1, 2, 8 and 64 blocks on a real chain, that take back a start, a completion, or a transaction of ours."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 
 import pytest
-from effort import PATIENCE
+from pacing import mine_until_done
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S, eventually
 
 from aggregator.leader_rotation import LeaderRotation, retry_forever
 from aggregator.sources.phases import PhaseSource
@@ -33,7 +34,6 @@ from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, WorkflowId
 
 DEPTHS = [1, 2, 8, 64]
-TIMEOUT_S = 20.0 * PATIENCE
 
 
 @dataclass(slots=True)
@@ -86,11 +86,11 @@ class Chain:
     async def caught_up(self) -> None:
         """Wait until the follower stands where the chain does, as far as it wants to."""
         head = await self.client.head()
-        await until(lambda: _is(self.follower.head == head.number - self.confirmations))
+        await eventually(lambda: _is(self.follower.head == head.number - self.confirmations))
 
     async def told_of_reorg(self) -> None:
         # The fork is as long as what it replaced, and told by its hashes.
-        await until(lambda: _is(bool(self.follower.reorgs)))
+        await eventually(lambda: _is(bool(self.follower.reorgs)))
         await self.caught_up()
 
     async def delivered(self) -> bool:
@@ -124,12 +124,6 @@ async def chain(shared_chain: SharedChain, confirmations: int = 0) -> AsyncItera
                 yield Chain(anvil, client, sender, event.workflow_id, follower, confirmations)
             finally:
                 following.cancel()
-
-
-async def until(holds: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(TIMEOUT_S):
-        while not await holds():
-            await asyncio.sleep(0.005)
 
 
 async def _is(true: bool) -> bool:
@@ -242,13 +236,10 @@ async def test_reorged_transaction_before_a_pending_transaction_leaves_no_nonce_
         async def handed_over() -> bool:
             return await net.client.next_nonce(net.sender.account.address) == nonce + 1
 
-        await until(handed_over)
+        await eventually(handed_over)
         await net.anvil.reorg(depth)
         assert await net.client.receipt(first.tx_hash) is None
-        async with asyncio.timeout(TIMEOUT_S):
-            while not waiting.done():
-                await net.anvil.mine()
-                await asyncio.sleep(0.02)
+        await mine_until_done(net.anvil, waiting)
         assert (await net.client.receipt(first.tx_hash)) is not None
         await net.caught_up()
         payloads = [run.payload for run in net.follower.history.executions.values()]

@@ -1,13 +1,11 @@
 """The sender: its own nonces, its refusals, and transactions that never arrive."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 
 import pytest
-from effort import PATIENCE
+from waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass.chain.calls import CheckPhaseTimeout, ExecuteWorkflow, Receipt
-from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
@@ -24,13 +22,12 @@ from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.events import WorkflowExecutionStarted
 
-SOON_S = 0.05
 GAS, FEE_WEI, TIP_WEI = 1_000_000, 10**11, 10**9
 
 
 async def test_many_calls_at_once_are_sent_one_nonce_after_another(world: ChainUnderTest) -> None:
     workflow = await world.register_workflow(ONE_PHASE)
-    sender = TransactionSender(world.chain, world.admin, timeout_s=20)
+    sender = TransactionSender(world.chain, world.admin, timeout_s=TIMEOUT_S)
     receipts = await asyncio.gather(
         *(sender.send(ExecuteWorkflow(workflow, bytes([number]))) for number in range(6))
     )
@@ -45,7 +42,7 @@ async def test_many_calls_at_once_are_sent_one_nonce_after_another(world: ChainU
 
 async def test_a_nonce_that_somebody_else_used_is_skipped(world: ChainUnderTest) -> None:
     workflow = await world.register_workflow(ONE_PHASE)
-    sender = TransactionSender(world.chain, world.admin, timeout_s=20)
+    sender = TransactionSender(world.chain, world.admin, timeout_s=TIMEOUT_S)
     await sender.send(ExecuteWorkflow(workflow, b"mine"))
     taken = await world.chain.next_nonce(world.admin.address)
     plan = TransactionPlan(taken, GAS, FEE_WEI, TIP_WEI)
@@ -71,7 +68,7 @@ async def test_of_two_who_submit_at_once_the_second_learns_that_it_is_decided(wo
     accounts = (world.admin, THIRD_PARTY)
     waiting = [await world.chain.next_nonce(account.address) + 1 for account in accounts]
     both = [
-        asyncio.create_task(TransactionSender(world.chain, account, timeout_s=20).send(submission))
+        asyncio.create_task(TransactionSender(world.chain, account, timeout_s=TIMEOUT_S).send(submission))
         for account in accounts
     ]
 
@@ -80,7 +77,7 @@ async def test_of_two_who_submit_at_once_the_second_learns_that_it_is_decided(wo
             return True  # It saw the other's in the pool.
         return [await world.chain.next_nonce(account.address) for account in accounts] == waiting
 
-    await until(handed_over)
+    await eventually(handed_over)
     await world.mine()
     outcomes = await asyncio.gather(*both, return_exceptions=True)
     (lost,) = [one for one in outcomes if isinstance(one, RevertedError)]
@@ -94,15 +91,17 @@ async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world:
     submission = await world.build_result_submission(execution, FIRST, b"r")
     await world.disable_automine()
     nonce = await world.chain.next_nonce(world.admin.address)
-    first = asyncio.create_task(TransactionSender(world.chain, world.admin, timeout_s=20).send(submission))
+    first = asyncio.create_task(
+        TransactionSender(world.chain, world.admin, timeout_s=TIMEOUT_S).send(submission)
+    )
 
     async def waits() -> bool:
         return await world.chain.next_nonce(world.admin.address) == nonce + 1
 
-    await until(waits)
+    await eventually(waits)
     idle = await world.chain.next_nonce(THIRD_PARTY.address)
     with pytest.raises(RevertedError) as refused:
-        await TransactionSender(world.chain, THIRD_PARTY, timeout_s=20).send(submission)
+        await TransactionSender(world.chain, THIRD_PARTY, timeout_s=TIMEOUT_S).send(submission)
     assert refused.value.reason is Reason.ALREADY_DECIDED
     assert await world.chain.next_nonce(THIRD_PARTY.address) == idle
     await world.mine()
@@ -112,19 +111,17 @@ async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world:
 # ── Faults that only the twin can have ────────────────────────────────────────────────────────────────
 
 
+@on_virtual_time
 async def test_a_transaction_that_is_never_mined_is_given_up_and_stands_in_nobody_s_way() -> None:
     async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
         ledger = ledger_of(world)
-        sender = TransactionSender(
-            world.chain, world.admin, timeout_s=SOON_S, nonces=NonceTracker(poll_interval_s=SOON_S / 10)
-        )
+        sender = TransactionSender(world.chain, world.admin)
         ledger.drop_transactions = True
         with pytest.raises(ChainError) as lost:
             await sender.send(ExecuteWorkflow(workflow, b"lost"))
         assert lost.value.reason is Reason.TRANSACTION_FAILED
         ledger.drop_transactions = False
-        sender.timeout_s = 20
         assert (await sender.send(ExecuteWorkflow(workflow, b"arrives"))).succeeded
 
 
@@ -140,7 +137,7 @@ async def test_an_endpoint_that_fails_while_a_transaction_is_under_way_loses_not
                 raise ChainError(Reason.CHAIN_UNREACHABLE, "for the test")
 
         endpoint = MemoryChain(ledger_of(world), before)
-        receipt = await TransactionSender(endpoint, world.admin, timeout_s=20).send(
+        receipt = await TransactionSender(endpoint, world.admin, timeout_s=TIMEOUT_S).send(
             ExecuteWorkflow(workflow, b"")
         )
         assert receipt.succeeded
@@ -156,7 +153,7 @@ async def test_a_transaction_that_could_not_be_handed_over_leaves_no_gap() -> No
             if method == "send" and refuse:
                 raise ChainError(Reason.CHAIN_UNREACHABLE, "for the test")
 
-        sender = TransactionSender(MemoryChain(ledger_of(world), before), world.admin, timeout_s=20)
+        sender = TransactionSender(MemoryChain(ledger_of(world), before), world.admin, timeout_s=TIMEOUT_S)
         with pytest.raises(ChainError) as failed:
             await sender.send(ExecuteWorkflow(workflow, b""))
         assert failed.value.reason is Reason.CHAIN_UNREACHABLE
@@ -176,12 +173,3 @@ async def test_fees_above_the_cap_are_not_offered() -> None:
 def ledger_of(world: ChainUnderTest) -> Ledger:
     assert isinstance(world.chain, MemoryChain)
     return world.chain.ledger
-
-
-async def until(holds: Callable[[], Awaitable[bool]]) -> None:
-    """Wait for a condition."""
-    async with asyncio.timeout(20 * PATIENCE):
-        while True:
-            if await holds():
-                return
-            await asyncio.sleep(0)

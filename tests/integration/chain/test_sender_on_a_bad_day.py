@@ -1,14 +1,16 @@
 """The sender on a real chain whose pool forgets, whose fees explode, and whose account somebody else uses."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import TypeVar
 
 import pytest
 from faulty_endpoint import faulty_endpoint
+from pacing import mine_until_done, record_calls
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import (
@@ -31,7 +33,7 @@ from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
-PATIENCE_S, LOOK_S, SETTLE_S, TIMEOUT_S = 0.1, 0.02, 0.1, 20.0
+FEE_BUMP_S, LOOK_S, SETTLE_S = 0.1, 0.02, 0.1
 GWEI = 10**9
 
 
@@ -85,7 +87,7 @@ async def bad_day(shared_chain: SharedChain) -> AsyncIterator[Day]:
                 chain,
                 deployed.admin,
                 timeout_s=TIMEOUT_S,
-                nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+                nonces=NonceTracker(fee_bump_after_s=FEE_BUMP_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
             )
             event = (await sender.send(RegisterWorkflow(ONE_PHASE))).events[0].event
             assert isinstance(event, WorkflowRegistered)
@@ -93,20 +95,9 @@ async def bad_day(shared_chain: SharedChain) -> AsyncIterator[Day]:
             yield Day(anvil, chain, sender, event.workflow_id)
 
 
-async def until(holds: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(TIMEOUT_S):
-        while not await holds():
-            await asyncio.sleep(0.005)
-
-
 async def mined(day: Day, sending: Awaitable[T]) -> T:
     """Mine until it is done."""
-    task = asyncio.ensure_future(sending)
-    async with asyncio.timeout(TIMEOUT_S):
-        while not task.done():
-            await day.anvil.mine()
-            await asyncio.sleep(0.02)
-    return await task
+    return await mine_until_done(day.anvil, sending)
 
 
 def started(receipt: Receipt) -> bytes:
@@ -125,7 +116,7 @@ async def payloads(day: Day) -> list[bytes]:
 async def test_a_transaction_that_is_dropped_is_handed_over_again(shared_chain) -> None:
     async with bad_day(shared_chain) as day:
         sending = asyncio.create_task(day.sender.send(day.run(b"dropped")))
-        await until(lambda: _waits(day, 1))
+        await eventually(lambda: _waits(day, 1))
         (dropped,) = (await day.pool()).values()
         await day.anvil.request("anvil_dropTransaction", dropped)
         assert (await mined(day, sending)).succeeded
@@ -137,7 +128,7 @@ async def test_a_base_fee_ten_times_higher_in_the_middle_is_met_by_replacing(
 ) -> None:
     async with bad_day(shared_chain) as day:
         sending = asyncio.create_task(day.sender.send(day.run(b"stuck")))
-        await until(lambda: _waits(day, 1))
+        await eventually(lambda: _waits(day, 1))
         quote = await day.chain.fees()
         await day.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(10 * quote.base_fee_wei + 3 * GWEI))
         await day.anvil.mine()
@@ -160,9 +151,9 @@ async def test_what_somebody_else_decided_meanwhile_is_cancelled_in_favour_of_wh
         )
         nonce = await day.chain.mined_nonce(sender.account.address)
         pointless = asyncio.create_task(sender.send(submission))
-        await until(lambda: _waits(day, 1))
+        await eventually(lambda: _waits(day, 1))
         behind = asyncio.create_task(sender.send(day.run(b"behind")))
-        await until(lambda: _waits(day, 2))
+        await eventually(lambda: _waits(day, 2))
         for waiting in (await day.pool()).values():
             await day.anvil.request("anvil_dropTransaction", waiting)
         other = TransactionSender(
@@ -179,22 +170,23 @@ async def test_what_somebody_else_decided_meanwhile_is_cancelled_in_favour_of_wh
 
 
 async def test_restarted_sender_never_pays_twice_and_clears_stuck_transactions(
-    shared_chain: SharedChain,
+    shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with bad_day(shared_chain) as day:
         submission = await day.submission()
         crashed = asyncio.create_task(day.sender.send(submission))
-        await until(lambda: _waits(day, 1))
+        await eventually(lambda: _waits(day, 1))
         crashed.cancel()
         nonce = await day.chain.next_nonce(day.sender.account.address)
         restarted = TransactionSender(
             day.chain,
             day.sender.account,
             timeout_s=TIMEOUT_S,
-            nonces=NonceTracker(fee_bump_after_s=5.0, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+            nonces=NonceTracker(fee_bump_after_s=TIMEOUT_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         )
         again = asyncio.create_task(restarted.send(submission))
-        await asyncio.sleep(5 * LOOK_S)
+        polls = record_calls(monkeypatch, NonceTracker, "record_account_nonces")
+        await eventually(lambda: sum(tracker is restarted.nonces for tracker, *_ in polls) >= 5)
         assert len(await day.pool()) == 1, "the same may still be mined"
         with pytest.raises(RevertedError) as decided:
             await mined(day, again)
@@ -207,7 +199,7 @@ async def test_what_an_earlier_run_left_stuck_is_outbid_and_the_way_is_free(
 ) -> None:
     async with bad_day(shared_chain) as day:
         crashed = asyncio.create_task(day.sender.send(day.run(b"stuck")))
-        await until(lambda: _waits(day, 1))
+        await eventually(lambda: _waits(day, 1))
         crashed.cancel()
         quote = await day.chain.fees()
         await day.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(10 * quote.base_fee_wei + 3 * GWEI))
@@ -216,7 +208,7 @@ async def test_what_an_earlier_run_left_stuck_is_outbid_and_the_way_is_free(
             day.chain,
             day.sender.account,
             timeout_s=TIMEOUT_S,
-            nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+            nonces=NonceTracker(fee_bump_after_s=FEE_BUMP_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         )
         assert started(await mined(day, restarted.send(day.run(b"new")))) == b"new"
         assert await payloads(day) == [b"new"]
@@ -227,7 +219,7 @@ async def test_a_nonce_that_another_program_uses_under_it_costs_nothing_but_time
 ) -> None:
     async with bad_day(shared_chain) as day:
         sending = asyncio.create_task(day.sender.send(day.run(b"mine")))
-        await until(lambda: _waits(day, 1))
+        await eventually(lambda: _waits(day, 1))
         ((nonce, waiting),) = (await day.pool()).items()
         await day.anvil.request("anvil_dropTransaction", waiting)
         mine = "0x" + day.sender.account.address.hex()
@@ -274,14 +266,14 @@ async def test_nothing_is_sent_or_offered_more_for_while_the_endpoint_serves_ano
                 chain,
                 day.sender.account,
                 timeout_s=TIMEOUT_S,
-                nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+                nonces=NonceTracker(fee_bump_after_s=FEE_BUMP_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
             )
             sending = asyncio.create_task(sender.send(day.run(b"once")))
-            await until(lambda: _waits(day, 1))
+            await eventually(lambda: _waits(day, 1))
             endpoint.node = other.rpc_url
-            await asyncio.sleep(LOOK_S)
+            await endpoint.until_requested("eth_chainId", 2)
             sent = endpoint.asked["eth_sendRawTransaction"]
-            await asyncio.sleep(5 * PATIENCE_S)
+            await endpoint.until_requested("eth_chainId", round(5 * FEE_BUMP_S / LOOK_S))
             with pytest.raises(ChainError) as refused:
                 await sender.send(day.run(b"never"))
             assert refused.value.reason is Reason.WRONG_CHAIN

@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+from shared_chain import SharedChain
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
@@ -14,11 +15,10 @@ from hourglass.chain.transactions.storage_costs import (
 )
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 
 
-async def test_a_chain_tells_what_a_slot_and_a_byte_of_code_cost() -> None:
-    async with Anvil.start() as anvil:
+async def test_a_chain_tells_what_a_slot_and_a_byte_of_code_cost(shared_chain: SharedChain) -> None:
+    async with shared_chain.as_deployed() as (anvil, _):
         prices = await read_storage_prices(anvil.rpc)
     assert prices == STANDARD_PRICES == StoragePrices(slot=22_100, code_byte=200)
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from shared_chain import SharedChain, evm
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import Receipt, SubmitPhaseResult
 from hourglass.chain.transactions.sender import TransactionSender
@@ -47,7 +48,7 @@ async def results(world: ChainUnderTest, count: int) -> list[SubmitPhaseResult]:
 async def test_only_the_first_of_their_kind_are_simulated(world: ChainUnderTest) -> None:
     calls = await results(world, 8)
     rpc = Counted(evm(world).rpc)
-    sender = TransactionSender(replace(evm(world), rpc=rpc), world.admin, timeout_s=20)
+    sender = TransactionSender(replace(evm(world), rpc=rpc), world.admin, timeout_s=TIMEOUT_S)
 
     async def simulations(some: list[SubmitPhaseResult]) -> int:
         before = rpc.asked["eth_call"]
@@ -63,9 +64,9 @@ async def test_only_the_first_of_their_kind_are_simulated(world: ChainUnderTest)
 
 async def test_what_is_refused_after_all_has_the_next_ones_simulated(world: ChainUnderTest) -> None:
     calls, rpc = await results(world, 7), Counted(evm(world).rpc)
-    sender = TransactionSender(replace(evm(world), rpc=rpc), world.admin, timeout_s=20)
+    sender = TransactionSender(replace(evm(world), rpc=rpc), world.admin, timeout_s=TIMEOUT_S)
     await asyncio.gather(*map(sender.send, calls[:2]))
-    other = TransactionSender(world.chain, world.admin, timeout_s=20)
+    other = TransactionSender(world.chain, world.admin, timeout_s=TIMEOUT_S)
     await other.send(calls[2])
 
     refused, taken = await asyncio.gather(*map(sender.send, calls[2:4]), return_exceptions=True)

@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import aclosing
 
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
@@ -21,7 +21,6 @@ from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import BlockNumber
 
 POLL_S = 0.01
-TIMEOUT_S = 20.0 * PATIENCE
 
 
 async def until_caught_up(world: ChainUnderTest, first: BlockNumber) -> list[WatchEvent]:

@@ -12,6 +12,7 @@ import samples
 from aiohttp import web
 from shared_chain import SharedChain
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S
 from web3signer_server import Web3Signer, serving
 
 from hourglass.certificate.digests import (
@@ -58,7 +59,7 @@ def server() -> Web3Signer:
 
 def account_of(server: Web3Signer, **others: Any) -> Web3SignerAccount:
     """The account with this server."""
-    config = {"url": server.url, "address": str(ADDRESS), "timeout_s": 5.0, **others}
+    config = {"url": server.url, "address": str(ADDRESS), "timeout_s": TIMEOUT_S, **others}
     return Web3SignerAccount.from_config(Web3SignerConfig.model_validate(config))
 
 
@@ -240,6 +241,7 @@ async def test_a_server_that_takes_too_long_is_not_waited_for(signer: Web3Signer
         await response.prepare(request)
         for _ in range(300):
             await response.write(b" ")
+            # Real time: the server trickles its response.
             await asyncio.sleep(0.1)
         return response
 
@@ -356,7 +358,7 @@ async def test_on_a_real_chain_its_transactions_are_mined_and_its_refusals_are_t
         workflow = await world.register_workflow(ONE_PHASE)
         signer.secrets, signer.chain_id = (world.admin.secret,), world.chain.chain_id
         config = Web3SignerConfig(url=signer.url, address=str(world.admin.address))
-        sender = TransactionSender(world.chain, Web3SignerAccount.from_config(config), timeout_s=20)
+        sender = TransactionSender(world.chain, Web3SignerAccount.from_config(config), timeout_s=TIMEOUT_S)
         assert (await sender.send(ExecuteWorkflow(workflow, b"1"))).succeeded
         nonce = await world.chain.next_nonce(world.admin.address)
         signer.secrets = (OTHER,)

@@ -5,10 +5,11 @@ from pathlib import Path
 
 import commands
 import yaml
+from closed_port import CLOSED_URL
 from webhook_receiver import PATH, TOKEN, open_pager
 
 SETTINGS = {
-    "chain": {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": "0x" + "11" * 20},
+    "chain": {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": "0x" + "11" * 20},
     "bus": {},
     "key": {"file": "account.key"},
 }

@@ -3,13 +3,16 @@
 import asyncio
 import sys
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 from avs_launch import Launch, changes, join, start_launch, waits
+from faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from real_safe import RealSafe
+from waiting import eventually
 
 from hourglass.avs import costs
 from hourglass.avs.changes import Change
@@ -316,8 +319,7 @@ async def test_someone_who_deploys_the_contracts_first_gains_nothing(
                 "data": "0x" + change.call.data.hex(),
             }
             tx_hash = await site.chain.rpc.request("eth_sendTransaction", call | {"gas": hex(10**7)})
-            while not await site.chain.rpc.request("eth_getTransactionReceipt", tx_hash):
-                await asyncio.sleep(0.01)
+            await eventually(lambda: site.chain.rpc.request("eth_getTransactionReceipt", tx_hash))
         await send(self, site, change)
 
     monkeypatch.setattr(Applier, "_send", get_there_first)
@@ -342,7 +344,7 @@ async def transactions_of_a_launch(launch: Launch) -> list[int]:
     ]
 
 
-async def kill_apply(launch: Launch, times: int) -> int:
+async def kill_apply(launch: Launch, times: int, endpoints: list[FaultyEndpoint]) -> int:
     """Kill `apply` as soon as it has sent a transaction, then finish. Every second run starts while that is pending."""
     chains = launch.rehearsal.chains
     for chain in chains:
@@ -351,6 +353,13 @@ async def kill_apply(launch: Launch, times: int) -> int:
     async def pending() -> set[str]:
         pools = [(await chain.request("txpool_content"))["pending"] for chain in chains]
         return {tx["hash"] for pool in pools for by_nonce in pool.values() for tx in by_nonce.values()}
+
+    def has_polled_nonces() -> bool:
+        """Return True after three polls, each of which reads the mined nonce and the pending nonce."""
+        return any(endpoint.asked["eth_getTransactionCount"] >= 6 for endpoint in endpoints)
+
+    async def has_sent_or_ended(process: asyncio.subprocess.Process) -> bool:
+        return process.returncode is not None or bool(await pending())
 
     async def mine() -> None:
         await asyncio.gather(*(chain.mine() for chain in chains))
@@ -361,11 +370,12 @@ async def kill_apply(launch: Launch, times: int) -> int:
         process = await asyncio.create_subprocess_exec(sys.executable, "-m", "hourglass.cli", *words)
         try:
             if earlier:
-                await asyncio.sleep(4)
+                for endpoint in endpoints:
+                    endpoint.asked.clear()
+                await eventually(has_polled_nonces)
                 assert await pending() == earlier
                 await mine()
-            while process.returncode is None and not await pending():
-                await asyncio.sleep(0.02)
+            await eventually(partial(has_sent_or_ended, process))
             if process.returncode is not None:
                 assert process.returncode == 0
                 return killed
@@ -386,7 +396,14 @@ async def test_apply_resumes_after_being_killed_without_a_duplicate_or_a_gap(
     launch: Launch, times: int
 ) -> None:
     expected = await transactions_of_a_launch(launch)
-    assert await kill_apply(launch, times) == min(times, sum(expected))
+    settings, (source, destination) = launch.settings(), launch.rehearsal.chains
+    async with faulty_endpoint(source.rpc_url) as first, faulty_endpoint(destination.rpc_url) as second:
+        launch.edit(
+            chain=settings["chain"] | {"rpc_url": first.url},
+            chains=[settings["chains"][0] | {"rpc_url": second.url}],
+        )
+        assert await kill_apply(launch, times, [first, second]) == min(times, sum(expected))
+    launch.edit(**settings)
     assert (await launch.apply("owner"))["complete"]
     assert await launch.nonces("owner") == expected
     await assert_only_timelocks_rule(

@@ -1,6 +1,5 @@
 """The bus of a new AVS, which is set up before any operator is in a table, and changed when the tables are old."""
 
-import asyncio
 import json
 import shlex
 from pathlib import Path
@@ -8,8 +7,8 @@ from pathlib import Path
 import pytest
 import yaml
 from avs_launch import Launch, join, start_launch
-from commands import until
 from guides import blocks
+from waiting import eventually
 
 from hourglass.avs.deployment import MANAGER
 from hourglass.certificate.ecdsa import address_of
@@ -33,7 +32,7 @@ async def wait_for_state_file(chain: Anvil, number: int) -> Path:
     def is_written() -> bool:
         return any(file.read_bytes().endswith(b'"}}') for file in chain.state_folder.rglob(name))
 
-    await asyncio.to_thread(until, f"the state of block {number} is on disk", is_written)
+    await eventually(is_written, f"the state of block {number} on disk")
     return next(chain.state_folder.rglob(name))
 
 

@@ -19,6 +19,7 @@ from avs_operators import (
     waits,
     words,
 )
+from closed_port import CLOSED_ADDRESS
 from real_safe import RealSafe
 from secured_bus import agent, aggregator, secured_bus
 from typer.testing import CliRunner
@@ -159,7 +160,7 @@ async def test_a_false_invitation_is_refused_before_anything_is_written(
         ({"chain": on_base, "stake_chain": on_base}, "the stake of chain 8453 is on chain 1"),
         ({"avs": OTHER}, "as its avs"),
         ({"name": "../elsewhere"}, "name"),
-        ({"bus": {"url": "tls://127.0.0.1:1", "nkey_seed_file": "../owner.key"}}, "nkey_seed_file"),
+        ({"bus": {"url": f"tls://{CLOSED_ADDRESS}", "nkey_seed_file": "../owner.key"}}, "nkey_seed_file"),
         ({"chain": chain | {"rpc_headers": {"env": "TOKEN"}}}, "rpc_headers"),
         ({"operator_sets": [first | {"curve": "ecdsa"}]}, "does not use ecdsa keys"),
         ({"operator_sets": [first, first]}, "twice"),

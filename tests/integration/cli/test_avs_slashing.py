@@ -19,6 +19,7 @@ from guides import ROOT
 from real_safe import RealSafe
 from system_tools import unavailable
 from typer.testing import CliRunner
+from waiting import TIMEOUT_S
 
 from hourglass import Context, Workflow, found
 from hourglass.avs.deployment import MANAGER, TIMELOCK
@@ -93,7 +94,7 @@ class Drill:
     contracts: dict[str, Address]
 
     def sender(self, name: str) -> TransactionSender:
-        return TransactionSender(self.chain, self.launch.account(name), timeout_s=30)
+        return TransactionSender(self.chain, self.launch.account(name), timeout_s=TIMEOUT_S)
 
     def addresses(self, names: Sequence[str]) -> list[str]:
         return sorted((self.launch.address(name) for name in names), key=str.lower)

@@ -13,6 +13,7 @@ import released_machines
 import yaml
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
+from waiting import eventually
 
 from hourglass.chain.calls import Account, CallContract
 from hourglass.chain.codec import load_contract
@@ -145,7 +146,6 @@ async def test_for_a_multi_signature_account_the_call_is_printed(
         await it.anvil.request("anvil_impersonateAccount", str(owner))
         sent = {"from": str(owner), "to": told["to"], "data": told["data"]}
         sent_as = await it.anvil.request("eth_sendTransaction", sent)
-        while await it.anvil.request("eth_getTransactionReceipt", sent_as) is None:
-            await asyncio.sleep(0.01)
+        await eventually(lambda: it.anvil.request("eth_getTransactionReceipt", sent_as))
         assert await it.version() == VERSIONS[-1]
         assert (await it.run("--yes", account=THIRD_PARTY))["way back"].endswith(str(it.code))

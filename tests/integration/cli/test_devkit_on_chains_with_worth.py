@@ -5,21 +5,21 @@ import json
 import pytest
 from devkit_project import KEYS, TEMPLATE, context
 from faulty_endpoint import faulty_endpoint
+from shared_chain import SharedChain
 
 from hourglass.cli.devkit.context import load_devkit_settings, read_context
 from hourglass.cli.devkit.deployment import deploy_l2
 from hourglass.cli.devkit.wallet import reject_anvil_accounts
 from hourglass.errors import ConfigError
-from hourglass.testing.anvil import Anvil
 
 OWN_KEY = "0x" + "5a" * 32
 
 
 async def test_nothing_is_deployed_with_anvils_accounts_where_money_has_worth(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, shared_chain: SharedChain
 ) -> None:
     monkeypatch.chdir(TEMPLATE)
-    async with Anvil.start() as anvil, faulty_endpoint(anvil.rpc_url) as endpoint:
+    async with shared_chain.as_deployed() as (anvil, _), faulty_endpoint(anvil.rpc_url) as endpoint:
         endpoint.lies = {'"anvil/': '"Geth/'}
         made = context(endpoint.url, deployer_private_key=OWN_KEY, app_private_key=KEYS[2])
         asked = read_context(json.dumps({"context": made}))
@@ -31,6 +31,6 @@ async def test_nothing_is_deployed_with_anvils_accounts_where_money_has_worth(
         assert not endpoint.asked["eth_sendRawTransaction"]
 
 
-async def test_on_a_development_chain_they_are_what_one_has() -> None:
-    async with Anvil.start() as anvil:
+async def test_on_a_development_chain_they_are_what_one_has(shared_chain: SharedChain) -> None:
+    async with shared_chain.as_deployed() as (anvil, _):
         await reject_anvil_accounts(anvil.rpc, {"deployer_private_key": anvil.accounts[0].address})

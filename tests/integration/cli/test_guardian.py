@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
-from effort import PATIENCE
 from real_safe import RealSafe
 from safe_commands import DELAY_S, SafeUser, deploy_timelock
 from shared_chain import SharedChain
+from waiting import eventually
 
 from hourglass.certificate.digests import definition_hash, phase_definition_tuple
 from hourglass.chain.calls import Account
@@ -120,9 +120,7 @@ async def test_a_silent_chain_does_not_delay_the_stop_of_the_other(guarded: Guar
         entry |= {"rpc_url": str(server.make_url("/")), "request_timeout_s": 600}
         stopping = asyncio.create_task(guarded.as_guardian("stop", code=1))
         try:
-            async with asyncio.timeout(30 * PATIENCE):
-                while not await guarded.is_stopped(1 - silent):
-                    await asyncio.sleep(0.05)
+            await eventually(lambda: guarded.is_stopped(1 - silent))
             assert not stopping.done()
         finally:
             released.set()

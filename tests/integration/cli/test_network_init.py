@@ -9,7 +9,8 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-from commands import PATIENCE_S, run
+from commands import run
+from waiting import eventually
 
 from hourglass.testing.anvil import Anvil
 
@@ -83,9 +84,7 @@ async def test_on_one_machine_the_network_runs_by_the_commands_that_it_prints(tm
             assert finished.returncode == 0, finished.stderr + (tmp_path / "log").read_text("utf-8")
             return finished.stdout
 
-        async with asyncio.timeout(PATIENCE_S):
-            while (tmp_path / "log").read_text("utf-8").count("\nready ") < len(nodes) - 1:
-                await asyncio.sleep(0.1)
+        await eventually(lambda: (tmp_path / "log").read_text("utf-8").count("\nready ") >= len(nodes) - 1)
         await typed("workflow", "register", served)
         started = json.loads(await typed("workflow", "execute", "greeting", "-o", "json"))
         assert "COMPLETED" in await typed("status", started["execution"], "--watch")

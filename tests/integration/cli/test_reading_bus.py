@@ -3,6 +3,9 @@
 from pathlib import Path
 
 import pytest
+from closed_port import CLOSED_URL
+from secured_bus import publish_timeout
+from waiting import TIMEOUT_S
 
 from hourglass.bus.port import StreamReader
 from hourglass.cli.common.node_network import AgentNetwork
@@ -11,7 +14,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.nats_server import NatsServer
 from messages.subjects import PHASES
 
-CHAIN = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": "0x" + "11" * 20}
+CHAIN = {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": "0x" + "11" * 20}
 WITHOUT = "Without it, nobody knows."
 
 
@@ -21,8 +24,9 @@ def logs_as_they_are(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("hourglass.cli.common.open_records.set_up_lazy_logs", lambda _least: None)
 
 
-def network(bus: str | None) -> NetworkConfig:
-    named = {} if bus is None else {"bus": {"url": bus, "connect_timeout_s": 1.0, "publish_timeout_s": 1.0}}
+def network(bus: str | None, timeout_s: float = TIMEOUT_S) -> NetworkConfig:
+    timeouts = {"connect_timeout_s": timeout_s, "publish_timeout_s": timeout_s}
+    named = {} if bus is None else {"bus": {"url": bus, **timeouts}}
     return NetworkConfig.model_validate({"chain": CHAIN} | named)
 
 
@@ -45,12 +49,13 @@ async def test_a_bus_that_fails_midway_costs_the_command_no_more_than_one_that_i
 
         async def cut_off(bus: StreamReader) -> int:
             await server.stop()
-            return await everything(bus)
+            with publish_timeout(bus, 1.0):
+                return await everything(bus)
 
         assert await read_from_bus(network(server.url), cut_off, WITHOUT) is None
         assert "Could not finish reading from the bus" in (midway := capsys.readouterr().err)
         assert WITHOUT in midway
-        assert await read_from_bus(network(server.url), everything, WITHOUT) is None
+        assert await read_from_bus(network(server.url, 1.0), everything, WITHOUT) is None
         assert "Could not connect to the bus" in (away := capsys.readouterr().err)
         assert WITHOUT in away
 

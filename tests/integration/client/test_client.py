@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 from client_programs import agree, certify, client_of, oracle, update, url_of
-from effort import PATIENCE
 from eth_account import Account as EthAccount
 from faulty_endpoint import faulty_endpoint
+from waiting import TIMEOUT_S, eventually
 from web3 import AsyncHTTPProvider, AsyncWeb3, WebSocketProvider
 from web3.middleware import SignAndSendRawMiddlewareBuilder
 
@@ -62,11 +62,14 @@ async def test_a_result_is_told_with_its_block_over_a_websocket(world: ChainUnde
     async with client_of(world) as starting, client_of(world, url, poll_interval_s=3_600.0) as client:
         await starting.register(oracle)
         results = client.results(oracle, agree, after=await client.cursor(oracle, agree))
-        async with aclosing(results), asyncio.timeout(20 * PATIENCE):
+        async with aclosing(results), asyncio.timeout(TIMEOUT_S):
             following = asyncio.ensure_future(anext(results))
-            while not client._connection.chain.head_notifier.count:
+
+            async def is_subscribed() -> bool:
                 await world.mine()
-                await asyncio.sleep(0.05)
+                return client._connection.chain.head_notifier.count > 0
+
+            await eventually(is_subscribed)
             await certify(world, await starting.execute(oracle), 7)
             assert (await following).value == 7
 

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 import samples
 from aiohttp import ClientResponse, ClientSession, TCPConnector
+from waiting import TIMEOUT_S, eventually
 
 from aggregator import stream_routes
 from aggregator.config import PublicStreamsConfig
@@ -202,9 +203,12 @@ async def test_stalled_subscriber_loses_its_place(monkeypatch: pytest.MonkeyPatc
     async with serving(max_readers=1) as served:
         served.publish(*range(40), keys=1_000)
         await served.get(f"{NAMED}/events?after={START}")
-        while (other := await served.get(f"{NAMED}/events")).status == 503:
-            await asyncio.sleep(0.05)
-        assert await seconds_of(other, 1) == [39]
+
+        async def subscribe() -> Any:
+            response = await served.get(f"{NAMED}/events")
+            return None if response.status == 503 else response
+
+        assert await seconds_of(await eventually(subscribe), 1) == [39]
 
 
 @pytest.mark.parametrize("count", [300, pytest.param(2_000, marks=pytest.mark.slow)])
@@ -252,10 +256,10 @@ def test_a_burst_of_connections_is_accepted_one_at_a_time(loop: str, monkeypatch
 
     async def burst() -> None:
         nonlocal iteration
-        async with serving() as served, asyncio.timeout(30):
+        async with serving() as served, asyncio.timeout(TIMEOUT_S):
             # The event loop does not run here, so all connections wait at once.
             for _ in range(count):
-                served.stack.enter_context(socket.create_connection(("127.0.0.1", served.port), 5))
+                served.stack.enter_context(socket.create_connection(("127.0.0.1", served.port), TIMEOUT_S))
             while len(accepted) < count:
                 iteration += 1
                 await asyncio.sleep(0)
@@ -333,9 +337,9 @@ async def test_a_proof_that_the_readers_chain_rejects_is_withheld() -> None:
 
 async def test_closed_connections_leave_no_work_behind() -> None:
     async def until(queued: int, waiting: int) -> None:
-        async with asyncio.timeout(10):
-            while (len(served.readers._queue), len(served.readers._waiting)) != (queued, waiting):
-                await asyncio.sleep(0.01)
+        await eventually(
+            lambda: (len(served.readers._queue), len(served.readers._waiting)) == (queued, waiting)
+        )
 
     async with serving() as served:
         subscribers = [await served.get(f"{NAMED}/events?phase={number}") for number in range(5)]
@@ -363,12 +367,13 @@ async def test_impatient_clients_do_not_delay_a_later_reader() -> None:
             held.append(writer)
             if len(held) > 5:
                 held.pop(0).close()
+            # Real time: the pause sets the rate of the load.
             await asyncio.sleep(0.005)
             peak = max(peak, len(served.readers._queue))
         for writer in held:
             writer.close()
         assert peak <= 20
-        assert (await asyncio.wait_for(served.get(f"{NAMED}/latest?keys=K1"), 15)).status == 200
+        assert (await asyncio.wait_for(served.get(f"{NAMED}/latest?keys=K1"), TIMEOUT_S / 4)).status == 200
 
 
 async def test_documented_limits_fit_in_a_request() -> None:
@@ -409,7 +414,7 @@ async def test_malformed_requests_cannot_flood_the_log(
         for _ in range(2 * status_server.MAX_LOGS_PER_MINUTE):
             reader, writer = await asyncio.open_connection("127.0.0.1", served.port)
             writer.write(start + b"\r\nHost: a\r\nConnection: close\r\n\r\n")
-            await asyncio.wait_for(reader.read(), 5)
+            await asyncio.wait_for(reader.read(), TIMEOUT_S)
             writer.close()
     gc.collect(1)  # A task's unhandled exception is logged when the task is freed.
     assert len(caplog.records) <= status_server.MAX_LOGS_PER_MINUTE

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import pytest
 from client_programs import agree, certify, client_of, oracle
-from effort import PATIENCE
+from pacing import record_calls
+from waiting import TIMEOUT_S, eventually
 
+from hourglass.client.cursor import Cursor
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
@@ -16,14 +18,16 @@ from hourglass.testing.deployment import deploy_local
 
 
 @pytest.mark.parametrize("kind", ["http", "ws", "ipc"])
-async def test_a_client_outlasts_an_endpoint_that_is_down(tmp_path: Path, kind: str) -> None:
+async def test_a_client_outlasts_an_endpoint_that_is_down(
+    tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     state, socket = tmp_path / "state.json", tmp_path / "anvil.ipc"
     async with Anvil.start(ipc=socket) as anvil:
         deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
         rpc = str(socket) if kind == "ipc" else anvil.rpc_url.replace("http", kind)
         async with (
             open_anvil_chain(anvil, deployed) as world,
-            client_of(world, rpc, request_timeout_s=2.0 * PATIENCE) as client,
+            client_of(world, rpc, request_timeout_s=TIMEOUT_S) as client,
         ):
             await client.register(oracle)
             execution = await client.execute(oracle)
@@ -31,7 +35,9 @@ async def test_a_client_outlasts_an_endpoint_that_is_down(tmp_path: Path, kind: 
             async with aclosing(results), asyncio.TaskGroup() as tasks:
                 waits = tasks.create_task(execution.result(agree))
                 follows = tasks.create_task(anext(results))
-                await asyncio.sleep(0.3)
+                heads = record_calls(monkeypatch, Cursor, "advance")
+                reads = record_calls(monkeypatch, type(execution), "_read_result")
+                await eventually(lambda: heads and len(reads) > 1, "both readers to poll")
                 await anvil.save_and_stop(state)
                 with pytest.raises(ChainError) as down:
                     await client.execute(oracle)

@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 import samples
 from aiohttp import ClientSession
-from effort import PATIENCE
+from pacing import skip_time
+from waiting import TIMEOUT_S, eventually
 
 from aggregator import stream_tables, streams
 from aggregator.config import PublicStreamsConfig
@@ -89,7 +90,8 @@ class Node:
             result = StreamValue(START + second, second, bytes(32)).encode()
             decision = SimpleNamespace(slot=slot, result=result, certificate=SimpleNamespace(encode=bytes))
             await self.streams.publish(terms, decision)
-        await asyncio.sleep(0.01)  # A new table is checked at once.
+        checks = [(execution.table, chain_id) for execution in executions for chain_id in self.tables.checks]
+        await eventually(lambda: all(self.tables.verdict(*check) is not None for check in checks))
 
     async def read(self, path: str) -> Execution | int:
         """Return the execution that produced the served value, or the status of a refusal."""
@@ -109,6 +111,12 @@ async def serving(rejected: set[tuple[int, TableId]]) -> AsyncIterator[Node]:
         checking = group.create_task(node.tables.run())
         yield node
         checking.cancel()
+
+
+@pytest.fixture(autouse=True)
+def without_periodic_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Require that a new table is checked at once."""
+    monkeypatch.setattr(stream_tables, "CHECK_INTERVAL_S", 2 * TIMEOUT_S)
 
 
 @pytest.fixture(autouse=True)
@@ -153,9 +161,11 @@ async def test_retained_proof_of_an_ended_execution_is_withheld(monkeypatch: pyt
     monkeypatch.setattr(stream_tables, "CHECK_INTERVAL_S", 0.05)
     async with serving(rejected := set()) as node:
         await node.publish(1, ORIGINAL)
-        await asyncio.sleep(1.2)  # The next tick is overdue.
+        skip_time(1.2)  # The next tick is overdue.
         assert await node.read(f"at/{START + 1}") == ORIGINAL
         rejected.add((SOURCE, OLD))
-        async with asyncio.timeout(2 * PATIENCE):
-            while await node.read(f"at/{START + 1}") != 503:
-                await asyncio.sleep(0.05)
+
+        async def is_withheld() -> bool:
+            return await node.read(f"at/{START + 1}") == 503
+
+        await eventually(is_withheld)

@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 from aiohttp import web
+from waiting import TIMEOUT_S
 
 from hourglass.monitoring import request_limits
 from hourglass.monitoring.config import ApiConfig
@@ -27,6 +28,7 @@ async def connected() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.Strea
         with suppress(ConnectionError):
             while True:
                 await response.write(b"data:\n\n")
+                # Real time: the pause sets the rate of the endless response.
                 await asyncio.sleep(0.02)
         return response
 
@@ -60,7 +62,7 @@ async def test_unanswered_input_is_bounded(sent: bytes, monkeypatch: pytest.Monk
         tracemalloc.start()
         try:
             with suppress(ConnectionError):
-                await asyncio.wait_for(reader.read(), 20)
+                await asyncio.wait_for(reader.read(), TIMEOUT_S / 3)
             peak = tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()

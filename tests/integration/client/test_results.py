@@ -7,10 +7,13 @@ from typing import Any
 
 import pytest
 from client_programs import agree, certify, client_of, oracle, update
-from effort import PATIENCE
+from pacing import record_calls, until_more
+from waiting import TIMEOUT_S as HANG_TIMEOUT_S
+from waiting import eventually
 
 from hourglass import Workflow, median
 from hourglass.client import Client, Execution, Result
+from hourglass.client.cursor import Cursor
 from hourglass.errors import ConfigError
 from hourglass.testing.chain_under_test import SET, TIMEOUT_S, ChainUnderTest
 
@@ -21,17 +24,21 @@ async def runs(client: Client, count: int) -> list[Execution]:
 
 
 async def take(results: AsyncGenerator[Result[int], None], count: int) -> list[Result[int]]:
-    async with asyncio.timeout(20 * PATIENCE):
+    async with asyncio.timeout(HANG_TIMEOUT_S):
         return [await anext(results) for _ in range(count)]
 
 
-async def says_nothing(results: AsyncGenerator[Result[int], None]) -> bool:
-    try:
-        async with asyncio.timeout(0.5):
-            await anext(results)
-    except TimeoutError:
-        return True
-    return False
+async def says_nothing(world: ChainUnderTest, results: AsyncGenerator[Result[int], None]) -> bool:
+    """Return True if the reader gets past a new block without yielding a result."""
+    await world.mine()
+    head = (await world.chain.head()).number
+    with pytest.MonkeyPatch.context() as patch:
+        heads = record_calls(patch, Cursor, "advance")
+        reading = asyncio.ensure_future(anext(results))
+        await eventually(lambda: reading.done() or any(number >= head for _, number in heads))
+    reading.cancel()
+    await asyncio.wait([reading])
+    return reading.cancelled()
 
 
 async def test_results_go_on_after_a_restart_where_they_stopped(world: ChainUnderTest) -> None:
@@ -49,7 +56,7 @@ async def test_results_go_on_after_a_restart_where_they_stopped(world: ChainUnde
         await certify(world, third, 3)
         async with aclosing(client.results(oracle, agree, after=one.cursor)) as results:
             assert [result.value for result in await take(results, 2)] == [2, 3]
-            assert await says_nothing(results)
+            assert await says_nothing(world, results)
 
 
 async def test_all_results_until_now_can_be_read_each_as_a_line_with_its_time(world: ChainUnderTest) -> None:
@@ -137,12 +144,15 @@ async def test_a_result_that_is_mined_again_is_told_once(world: ChainUnderTest) 
             await world.reorg(1)
             await world.mine()
             await certify(world, execution, 1)
-            assert await says_nothing(results)
+            assert await says_nothing(world, results)
         async with aclosing(client.results(oracle, agree, after=one.cursor)) as results:
-            assert await says_nothing(results)
+            assert await says_nothing(world, results)
 
 
-async def test_with_confirmations_only_the_result_that_stands_is_told(world: ChainUnderTest) -> None:
+async def test_with_confirmations_only_the_result_that_stands_is_told(
+    world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    heads = record_calls(monkeypatch, Cursor, "advance")
     async with client_of(world, confirmations=2) as client:
         (execution,) = await runs(client, 1)
         await world.mine()
@@ -153,7 +163,9 @@ async def test_with_confirmations_only_the_result_that_stands_is_told(world: Cha
             read = tasks.create_task(execution.result(agree))
             await certify(world, execution, 1)
             await world.mine()
-            await asyncio.sleep(0.3)
+            confirmed = (await world.chain.head()).number - 2
+            await eventually(lambda: any(number >= confirmed for _, number in heads))
+            await until_more(record_calls(monkeypatch, Execution, "_read_result"), 2)
             assert not read.done()
             await world.reorg(2)
             await certify(world, execution, 2)
@@ -162,7 +174,9 @@ async def test_with_confirmations_only_the_result_that_stands_is_told(world: Cha
         assert ([one.value for one in followed.result()], read.result()) == ([2], 2)
 
 
-async def test_cancelling_leaves_no_task_behind(world: ChainUnderTest) -> None:
+async def test_cancelling_leaves_no_task_behind(
+    world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with client_of(world) as client:
         (execution,) = await runs(client, 1)
         before = asyncio.all_tasks()
@@ -172,7 +186,9 @@ async def test_cancelling_leaves_no_task_behind(world: ChainUnderTest) -> None:
                 pass
 
         waiting = [asyncio.create_task(follow()), asyncio.create_task(execution.result(agree))]
-        await asyncio.sleep(0.2)
+        heads = record_calls(monkeypatch, Cursor, "advance")
+        reads = record_calls(monkeypatch, Execution, "_read_result")
+        await eventually(lambda: heads and len(reads) > 1, "both readers to poll")
         for one in waiting:
             one.cancel()
         await asyncio.gather(*waiting, return_exceptions=True)

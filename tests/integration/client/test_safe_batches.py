@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from real_safe import RealSafe
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S
 
 from hourglass import Context, Workflow
 from hourglass.client import Client
@@ -65,7 +66,7 @@ async def test_a_client_without_a_key_builds_a_batch_whose_calls_depend_on_each_
             await client.register(shop)
 
         await safe.execute_file(batch.file)
-        assert await execution.ended(timeout_s=60) is ExecutionStatus.CANCELLED
+        assert await execution.ended(timeout_s=TIMEOUT_S) is ExecutionStatus.CANCELLED
 
 
 async def test_only_tasks_outside_the_block_send_and_a_failed_block_writes_nothing(

@@ -13,8 +13,10 @@ from unittest.mock import AsyncMock
 import pytest
 import samples
 from aiohttp import ClientSession, web
+from closed_port import CLOSED_URL
 from stream_feeds import FeedChain
 from typer.testing import CliRunner
+from waiting import TIMEOUT_S
 from web_server import listening
 
 from aggregator.attempt.events import Decision
@@ -236,7 +238,7 @@ async def run_stream(monkeypatch: pytest.MonkeyPatch, url: str, options: str) ->
     monkeypatch.setattr("hourglass.cli.executions.stream.read_access_token", lambda _: None)
     # Only the main thread can handle signals.
     monkeypatch.setattr(
-        "hourglass.cli.executions.stream.run_until_signal", lambda work: asyncio.wait_for(work, 30)
+        "hourglass.cli.executions.stream.run_until_signal", lambda work: asyncio.wait_for(work, TIMEOUT_S)
     )
     line = f"stream 0x{WORKFLOW.workflow_id.hex()} --input 0x{PAYLOAD.hex()} --once -o json {options}"
     return await asyncio.to_thread(CliRunner().invoke, app, line.split(), catch_exceptions=False)
@@ -303,9 +305,9 @@ async def test_without_an_aggregator_or_a_stream_the_cause_is_named() -> None:
     with pytest.raises(ConfigError, match="aggregators"):
         await followed()
     with pytest.raises(ConfigError, match="keep="):
-        await followed("http://127.0.0.1:1", phase=samples.continuous())
+        await followed(CLOSED_URL, phase=samples.continuous())
     with pytest.raises(ConfigError, match="up to 4,000 bytes"):
-        await followed("http://127.0.0.1:1", payload=bytes(4_001))
+        await followed(CLOSED_URL, payload=bytes(4_001))
 
 
 async def test_the_api_tells_the_latest_value_of_the_stream_that_is_asked_for() -> None:

@@ -8,9 +8,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from effort import PATIENCE
 from prometheus_client.metrics_core import Metric as Family
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually
 from webhook_receiver import PATH, TOKEN, Pager, open_pager
 
 from aggregator.metrics import BALANCE, COMMON, EVIDENCE_AT
@@ -49,9 +49,7 @@ class Node:
 
     async def until_looked_at(self, times: int = 3) -> None:
         until = self.looked_at + times
-        async with asyncio.timeout(10 * PATIENCE):
-            while self.looked_at < until:
-                await asyncio.sleep(0.01)
+        await eventually(lambda: self.looked_at >= until)
 
 
 @pytest.fixture(autouse=True)
@@ -171,7 +169,7 @@ async def test_one_that_never_answers_is_waited_for_a_while_and_ends_with_the_no
         asked.clear()
         node = Node()
         node.ether = 0.01
-        async with asyncio.timeout(10 * PATIENCE), watched(node, at_once(url, None)):
+        async with asyncio.timeout(TIMEOUT_S), watched(node, at_once(url, None)):
             await asked.wait()
             await node.until_looked_at()
 

@@ -235,7 +235,7 @@ async def test_cancellation_during_extraction_leaves_nothing(wheels: Path, site:
     wheel = write_wheel(wheels, "alpha", {f"alpha/{index}": "" for index in range(3000)})
     task = asyncio.create_task(install_dependencies([locked(wheel)], site, wheels))
     while not any(site.parent.glob("*/content/alpha")) and not task.done():
-        await asyncio.sleep(0.001)
+        await asyncio.sleep(0)  # A longer pause could miss the extraction.
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task

@@ -37,6 +37,7 @@ async def test_a_chain_that_ends_among_transactions_knows_each_whole_or_not_at_a
             async with asyncio.TaskGroup() as spending:
                 for sender in senders:
                     spending.create_task(spend(sender))
+                # Real time: the load runs for a moment before the chain stops.
                 await asyncio.sleep(0.05)
                 await anvil.save_and_stop(tmp_path / "chain.json")
             await anvil.restart_from_state(tmp_path / "chain.json")

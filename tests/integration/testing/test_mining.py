@@ -3,9 +3,12 @@
 import asyncio
 from collections.abc import AsyncIterator
 
+import pytest
 import pytest_asyncio
-from effort import PATIENCE
+from pacing import record_calls, until_more
+from waiting import TIMEOUT_S, eventually
 
+from hourglass.testing import development_chain
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.development_chain import keep_mining
 
@@ -30,30 +33,35 @@ async def pay(anvil: Anvil) -> str:
 
 
 async def block_of(anvil: Anvil, tx_hash: str) -> int:
-    async with asyncio.timeout(10 * PATIENCE):
-        while (receipt := await anvil.request("eth_getTransactionReceipt", tx_hash)) is None:
-            await asyncio.sleep(0.01)
+    receipt = await eventually(lambda: anvil.request("eth_getTransactionReceipt", tx_hash))
     return int(receipt["blockNumber"], 16)
+
+
+async def until_polled(count: int) -> None:
+    """Wait for further polls of `keep_mining`, which does not poll while it mines batches."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(development_chain, "MINING_POLL_S", 0.01)
+        await until_more(record_calls(patch, development_chain, "_head_block_number"), count)
 
 
 async def test_the_clock_advances_without_transactions(anvil: Anvil) -> None:
     before = await head(anvil)
-    async with asyncio.timeout(20 * PATIENCE):
-        while await head(anvil) < before + 2:
-            await asyncio.sleep(0.1)
+
+    async def has_advanced() -> bool:
+        return await head(anvil) >= before + 2
+
+    await eventually(has_advanced)
 
 
 async def test_many_transactions_share_blocks_and_then_each_has_its_own_again(anvil: Anvil) -> None:
-    async with asyncio.timeout(30 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         while await anvil.request("anvil_getAutomine"):
             await pay(anvil)
     paid = [await pay(anvil) for _ in range(PAYMENTS)]
     blocks = {await block_of(anvil, one) for one in paid}
     assert len(blocks) < PAYMENTS / 2
 
-    async with asyncio.timeout(30 * PATIENCE):
-        while not await anvil.request("anvil_getAutomine"):
-            await asyncio.sleep(0.1)
+    await eventually(lambda: anvil.request("anvil_getAutomine"))
     first, second = [await block_of(anvil, await pay(anvil)) for _ in range(2)]
     assert first < second
 
@@ -61,18 +69,18 @@ async def test_many_transactions_share_blocks_and_then_each_has_its_own_again(an
 async def test_a_chain_that_a_test_has_stopped_stays_stopped(anvil: Anvil) -> None:
     await anvil.set_automine(False)
     before = await head(anvil)
-    await asyncio.sleep(2.5)
+    await until_polled(3 * development_chain.MAX_IDLE_POLLS)
     assert await head(anvil) == before
 
 
 async def test_a_block_time_that_is_set_under_load_stays_in_effect(anvil: Anvil) -> None:
-    async with asyncio.timeout(30 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         while await anvil.request("anvil_getAutomine"):
             await pay(anvil)
     await anvil.set_interval_mining(3_600)
-    await asyncio.sleep(0.5)  # A batch that had begun may still be mined.
+    await until_polled(1)  # A batch that had begun may still be mined.
     paid = await pay(anvil)
-    await asyncio.sleep(2)
+    await until_polled(3 * development_chain.MAX_IDLE_POLLS)
     assert await anvil.request("eth_getTransactionReceipt", paid) is None
     assert not await anvil.request("anvil_getAutomine")
 

@@ -3,11 +3,11 @@
 import asyncio
 import os
 import signal
-import time
 from pathlib import Path
 
 import pytest
 from leftover_processes import is_there
+from waiting import eventually_blocking
 
 from hourglass.errors import ConfigError
 from hourglass.testing import forked_nodes
@@ -45,14 +45,13 @@ async def test_whoever_gives_up_on_a_node_that_starts_can_still_end_it(tmp_path:
 
 def test_the_fork_server_outlives_a_client_that_stopped_waiting(tmp_path: Path) -> None:
     launch = NodeLaunch(("--version",), dict(os.environ), str(tmp_path))
-    server = forked_nodes.ForkServerClient.start("-m", "hourglass.testing.fork_server")
+    server = forked_nodes.ForkServerClient.start()
     read_end, write_end = os.pipe()
     os.close(read_end)
     with open(os.devnull, "wb") as output, open(write_end, "wb") as exit_code:
         descriptors = [output.fileno(), output.fileno(), exit_code.fileno()]
         abandoned = server.fork(launch, descriptors)
-        while is_there(abandoned):
-            time.sleep(0.05)
+        eventually_blocking(lambda: not is_there(abandoned))
         assert server.fork(launch, descriptors) != abandoned
     server.stop()
     assert server.process.returncode == 0

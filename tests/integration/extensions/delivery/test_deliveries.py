@@ -4,8 +4,10 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import pytest
+from closed_port import CLOSED_URL
 from consumer_contracts import deploy, set_consumer
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -83,7 +85,7 @@ async def test_half_of_the_daily_budget_is_kept_for_certificates(scene: Scene) -
     )
     poor, rich = (
         TransactionSender(
-            scene.chain, THIRD_PARTY, timeout_s=10, spending=SpendingLimits(budget=Budget(budget))
+            scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S, spending=SpendingLimits(budget=Budget(budget))
         )
         for budget in (cost * 3 // 2, cost * 3)
     )
@@ -102,9 +104,7 @@ async def test_it_finds_whole_results(scene: Scene) -> None:
 
 async def test_settings_name_the_contract_of_this_state_machine_or_none(scene: Scene) -> None:
     chain = scene.chain
-    config = ChainConfig(
-        rpc_url="http://127.0.0.1:1", chain_id=chain.chain_id, state_machine=str(chain.state_machine)
-    )
+    config = ChainConfig(rpc_url=CLOSED_URL, chain_id=chain.chain_id, state_machine=str(chain.state_machine))
     assert await open_deliveries(chain, config) is None
     address = str(scene.deliveries.address)
     assert await open_deliveries(chain, config.model_copy(update={"deliveries": address}))

@@ -1,12 +1,13 @@
 """What the port of deliveries promises: asked of the twin and of the real contract alike."""
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 from consumer_contracts import GAS_LIMIT, deploy, deploy_burner, deploy_receiver, set_consumer
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import Account, Receipt
 from hourglass.chain.client import EvmChain
@@ -96,7 +97,7 @@ class Scene:
         return found
 
     async def deliver(self, arguments: DeliveryArguments) -> Receipt:
-        sender = TransactionSender(self.world.chain, THIRD_PARTY, timeout_s=10)
+        sender = TransactionSender(self.world.chain, THIRD_PARTY, timeout_s=TIMEOUT_S)
         return await sender.send(await self.ready(arguments))
 
     async def refusal(self, arguments: DeliveryArguments) -> DeliveryRefusal:
@@ -189,7 +190,7 @@ async def test_a_result_takes_effect_once_by_whoever_brings_it(scene: Scene) -> 
     assert await deliveries.is_delivered(scene.workflow, FIRST, 1)
     assert (await scene.refusal(first)).outcome is RefusalOutcome.DELIVERED
     with pytest.raises(RevertedError) as refused:
-        await TransactionSender(scene.world.chain, scene.world.admin, timeout_s=10).send(ready)
+        await TransactionSender(scene.world.chain, scene.world.admin, timeout_s=TIMEOUT_S).send(ready)
     assert refused.value.reason is Reason.CALL_REFUSED
 
 
@@ -309,8 +310,7 @@ async def test_a_transaction_with_too_little_gas_for_the_consumer_delivers_nothi
             await chain.next_nonce(THIRD_PARTY.address), gas, 3 * fees.base_fee_wei + 10**9, 10**9
         )
         tx_hash = await chain.send(ready, offer, THIRD_PARTY)
-        while (receipt := await chain.receipt(tx_hash)) is None:
-            await asyncio.sleep(0.01)
+        receipt = await eventually(partial(chain.receipt, tx_hash))
         assert receipt.succeeded is delivers
         assert await scene.deliveries.is_delivered(scene.workflow, FIRST, 1) is delivers
 

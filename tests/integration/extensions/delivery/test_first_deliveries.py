@@ -6,6 +6,7 @@ from dataclasses import dataclass
 import pytest
 from consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver, set_consumer
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
@@ -99,4 +100,4 @@ async def test_contracts_that_judge_for_themselves_are_served_as_before(scene: S
     ready = await scene.prepared()
     assert isinstance(ready, DeliverResult)
     assert ready.is_checked_on_chain
-    assert (await TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10).send(ready)).succeeded
+    assert (await TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S).send(ready)).succeeded

@@ -7,6 +7,7 @@ import pytest
 from consumer_contracts import deploy, set_consumer
 from fee_vaults import MILLI_ETHER, PRICES, open_vault, raise_base_fee
 from shared_chain import SharedChain
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
@@ -81,7 +82,7 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
 async def test_a_deliverer_gets_back_what_it_spent_and_no_more_while_the_creator_provides(
     scene: Scene,
 ) -> None:
-    sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10)
+    sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S)
     assert (await scene.delivered(sender)).credited_wei == 0, "nobody provides"
     await scene.provide(MILLI_ETHER * 100, MILLI_ETHER * 10)
     await scene.delivered(sender)  # its first credit takes a slot, which nobody pays back
@@ -100,9 +101,9 @@ async def test_a_deliverer_gets_back_what_it_spent_and_no_more_while_the_creator
 
 async def test_the_day_s_budget_counts_what_is_not_paid_back(scene: Scene) -> None:
     await scene.provide(MILLI_ETHER * 100, MILLI_ETHER * 10)
-    await scene.delivered(TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10))
+    await scene.delivered(TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S))
     spending = SpendingLimits(budget=Budget(100 * MILLI_ETHER))
-    sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10, spending=spending)
+    sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S, spending=spending)
     receipts = [await scene.delivered(sender) for _ in range(2)]
     spent = sum(one.cost_wei - one.credited_wei for one in receipts)
     assert sender.budget_left_wei == 100 * MILLI_ETHER - spent

@@ -12,10 +12,12 @@ from typing import Any
 
 import pytest
 import yaml
+from closed_port import CLOSED_URL
 from consumer_contracts import deploy
-from effort import PATIENCE
+from pacing import record_calls, skip_time, until_more
 from transported_tables import GAS, WHICH, Member, Transported, keys, operator
 from typer.testing import CliRunner
+from waiting import TIMEOUT_S, eventually
 
 from aggregator import node as aggregator_node
 from aggregator import stream_tables
@@ -30,7 +32,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.initiators import EvmInitiators
-from hourglass.chain.tables.acceptance import TableChecker
+from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.sending import TerminalProgress, create_payer
@@ -181,10 +183,28 @@ async def start_aggregator(world: World, who: int, stack: AsyncExitStack) -> agg
     return await ready
 
 
-async def until(condition: Any) -> None:
-    async with asyncio.timeout(45 * PATIENCE):
-        while not condition():
-            await asyncio.sleep(0.05)
+def source_verdict(node: aggregator_node.AggregatorNode, timestamp: int) -> bool | None:
+    """Return whether the node has seen the source chain accept a table."""
+    table = TableId(OperatorSetId(LOCAL_AVS, 1), timestamp)
+    return node.streams.tables.verdict(table, node.source.chain.chain_id)
+
+
+async def has_pending(anvil: Anvil) -> bool:
+    return int((await anvil.request("txpool_status"))["pending"], 16) > 0
+
+
+async def receipts_after(world: World, block: int) -> list[dict[str, Any]]:
+    return [
+        receipt
+        for number in range(block + 1, (await world.home.head()).number + 1)
+        for receipt in await world.source.anvil.request("eth_getBlockReceipts", hex(number)) or ()
+    ]
+
+
+@pytest.fixture
+def scans(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
+    """The job and the due renewals of each completed scan."""
+    return record_calls(monkeypatch, renewal_job.RenewalWork, "_extend_turns")
 
 
 def replacements(node: aggregator_node.AggregatorNode, account: RenewalAccount) -> list[Any]:
@@ -201,7 +221,7 @@ def fast_checks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
-async def test_aggregators_replace_each_rejected_stream_once(tmp_path: Path) -> None:
+async def test_aggregators_replace_each_rejected_stream_once(tmp_path: Path, scans: list[Any]) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
         source, destination = world.source, world.destination
         for _ in range(2):  # The second run adds nothing.
@@ -224,28 +244,30 @@ async def test_aggregators_replace_each_rejected_stream_once(tmp_path: Path) -> 
             def rejections() -> list[list[int]]:
                 return [one["rejected_on"] for one in other.report.streams() if one["rejected_on"]]
 
-            await until(lambda: len(node.report.streams()) == len(other.report.streams()) == 2)
+            await eventually(lambda: len(node.report.streams()) == len(other.report.streams()) == 2)
             await source.disable(await source.newest(world.home))
-            await until(lambda: rejections() == [[world.home.chain_id]] * 2)
+            await eventually(lambda: rejections() == [[world.home.chain_id]] * 2)
             assert Reason.STREAM_TABLE_REJECTED in {warning.reason for warning in other.report.warnings()}
             assert payloads_of(alice) == [], "no better table exists"
 
             await world.transport(source)  # The destination chain skips this table.
-            await until(lambda: payloads_of(alice) == [b""] and len(rejections()) == 1)
+            await eventually(lambda: payloads_of(alice) == [b""] and len(rejections()) == 1)
             await world.run(BOB, "schedule renewals ticker --deposit 1")
             bob = await world.renewal_account(BOB)
-            await until(lambda: payloads_of(bob) == [b"BTC"] and not rejections())
+            await eventually(lambda: payloads_of(bob) == [b"BTC"] and not rejections())
 
         # One aggregator is left. The destination chain loses its only table, and then gets a new one.
         await destination.disable(await destination.newest(world.far))
-        await until(lambda: rejections() == [[DESTINATION]] * 4)
-        await world.transport(source)
-        await asyncio.sleep(2)
+        await eventually(lambda: rejections() == [[DESTINATION]] * 4)
+        lacking = await world.transport(source)
+        await eventually(lambda: source_verdict(other, lacking))
+        await until_more(scans, 5)
         assert len(payloads_of(alice)) == 1, "a table that the destination chain lacks is no better"
         await world.transport(source, destination)
-        await until(lambda: not rejections())
-        await world.transport(source, destination)
-        await asyncio.sleep(2)
+        await eventually(lambda: not rejections())
+        needless = await world.transport(source, destination)
+        await until_more(scans, 10)
+        assert {table.timestamp for _, due in scans for _, table in due}.isdisjoint({lacking, needless})
         assert (payloads_of(alice), payloads_of(bob)) == ([b""] * 2, [b"BTC"] * 2)
         assert 0 < (await world.renewal_account(BOB)).balance_wei < bob.balance_wei
 
@@ -335,7 +357,7 @@ async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest
 
         replacement = await renew(original)
         await world.send(ALICE, RegisterWorkflow(TICKER))
-        network = NetworkConfig.model_validate(world.network | {"aggregators": ["http://127.0.0.1:1"]})
+        network = NetworkConfig.model_validate(world.network | {"aggregators": [CLOSED_URL]})
         payer = create_payer(world.account(ALICE), world.home, network, TerminalProgress())
         moved = await hand_over_streams(
             payer, [await world.home.latest_workflow(payer.address, "ticker")], None, 1
@@ -388,15 +410,15 @@ async def test_both_operator_sets_of_a_workflow_are_replaced(tmp_path: Path) -> 
         await world.run(ALICE, "schedule renewals --deposit 1")
         account, original = await world.renewal_account(ALICE), await world.execute(ALICE, ALICE, b"")
         node = await start_aggregator(world, AGGREGATORS[0], stack)
-        await until(lambda: len(node.report.streams()) == 2)
+        await eventually(lambda: len(node.report.streams()) == 2)
         await source.disable(first[0])
         second = await new_root()
         await store(sets[0], *second)
-        await until(lambda: replacements(node, account))
+        await eventually(lambda: replacements(node, account))
         await store(sets[1], *second)
 
-        await until(lambda: len(node.report.streams()) == 6)
-        await until(
+        await eventually(lambda: len(node.report.streams()) == 6)
+        await eventually(
             lambda: all(world.home.chain_id not in one["rejected_on"] for one in node.report.streams())
         )
         assert len(replacements(node, account)) == 2
@@ -415,10 +437,10 @@ async def test_an_old_version_does_not_hide_the_rejection_of_the_latest(tmp_path
         bad = await world.transport(world.source, world.destination)
         await world.execute(ALICE, ALICE, b"")
         node = await start_aggregator(world, AGGREGATORS[0], stack)
-        await until(lambda: len(node.report.streams()) == 2)
+        await eventually(lambda: len(node.report.streams()) == 2)
         await world.source.disable(bad)
         await world.transport(world.source, world.destination)
-        await until(lambda: replacements(node, account))
+        await eventually(lambda: replacements(node, account))
         (replacement,) = replacements(node, account)
         assert (await world.home.workflow(replacement.workflow_id)).version == 2
         assert await node.streams.is_renewal_account(world.account(ALICE).address, replacement.initiator)
@@ -438,16 +460,16 @@ async def test_an_old_version_under_the_latest_table_does_not_block_the_replacem
         await world.transport(world.source, world.destination)
         await world.send(ALICE, ExecuteWorkflow(old.workflow_id, b""))
         node = await start_aggregator(world, AGGREGATORS[0], stack)
-        await until(lambda: len(node.report.streams()) == 2)
+        await eventually(lambda: len(node.report.streams()) == 2)
         await world.source.disable(bad)
-        await until(lambda: replacements(node, account))
+        await eventually(lambda: replacements(node, account))
         (replacement,) = replacements(node, account)
         assert (await world.home.workflow(replacement.workflow_id)).version == 2
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
-async def test_a_revoked_starters_execution_hides_no_rejection(tmp_path: Path) -> None:
+async def test_a_revoked_starters_execution_hides_no_rejection(tmp_path: Path, scans: list[Any]) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
 
         async def trust(is_trusted: bool) -> None:
@@ -464,20 +486,21 @@ async def test_a_revoked_starters_execution_hides_no_rejection(tmp_path: Path) -
         await world.transport(world.source, world.destination)
         await world.execute(STRANGER, ALICE, b"")
         node = await start_aggregator(world, AGGREGATORS[0], stack)
-        await until(lambda: len(node.report.streams()) == 2)
+        await eventually(lambda: len(node.report.streams()) == 2)
         await world.source.disable(bad)
-        await asyncio.sleep(1)
+        await eventually(lambda: source_verdict(node, bad) is False)
+        await until_more(scans, 2)
         assert not warns(), "a trusted starter's execution is a substitute"
         await trust(False)
-        await until(warns)
+        await eventually(warns)
         await world.run(ALICE, "schedule renewals --deposit 1")
         account = await world.renewal_account(ALICE)
-        await until(lambda: len(replacements(node, account)) == 1 and not warns())
+        await eventually(lambda: len(replacements(node, account)) == 1 and not warns())
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
-async def test_a_small_daily_limit_causes_no_batch_of_reverts(tmp_path: Path) -> None:
+async def test_a_small_daily_limit_causes_no_batch_of_reverts(tmp_path: Path, scans: list[Any]) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
         await world.run(ALICE, "schedule renewals --deposit 1")
         account, anvil = await world.renewal_account(ALICE), world.source.anvil
@@ -490,19 +513,26 @@ async def test_a_small_daily_limit_causes_no_batch_of_reverts(tmp_path: Path) ->
             ALICE, EvmSchedules.build_owner_call(account.address, "setLimits", limits.as_tuple())
         )
         node = await start_aggregator(world, AGGREGATORS[0], stack)
-        await until(lambda: len(node.report.streams()) == 8)
+        await eventually(lambda: len(node.report.streams()) == 8)
         await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(6 * 10**9))
+        before = (await world.home.head()).number
         await world.source.disable(bad)
         await anvil.request("evm_setAutomine", False)
-        first = (await world.home.head()).number
+        await eventually(lambda: any(due for _, due in scans))
+
+        async def has_sent_or_given_up() -> bool:
+            job, due = scans[-1]
+            is_rejected = all(renewal.progress.error for renewal in due.values())
+            return is_rejected or bool(job._paused_until) or await has_pending(anvil)
+
         for _ in range(3):
-            await asyncio.sleep(4)
+            await eventually(has_sent_or_given_up)
+            await until_more(scans, 5)
             await anvil.mine()
         await anvil.request("evm_setAutomine", True)
         statuses = [
             int(receipt["status"], 16)
-            for number in range(first, first + 4)
-            for receipt in await anvil.request("eth_getBlockReceipts", hex(number)) or ()
+            for receipt in await receipts_after(world, before)
             if receipt["to"].lower() == str(account.address).lower()
         ]
         assert 1 in statuses
@@ -512,9 +542,12 @@ async def test_a_small_daily_limit_causes_no_batch_of_reverts(tmp_path: Path) ->
 @pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
 async def test_a_backup_does_not_race_a_leader_that_renews_one_stream_after_another(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scans: list[Any]
 ) -> None:
-    monkeypatch.setattr(LeaderRotation, "leader_turn_s", 4.0)
+    # A turn lasts four blocks on the job's clock, and the eight renewals take one block each.
+    block_s, skipped_s, clock = TIMEOUT_S, 0.0, asyncio.get_running_loop().time
+    monkeypatch.setattr(LeaderRotation, "leader_turn_s", 4 * block_s)
+    monkeypatch.setattr(renewal_job.RenewalWork, "now", property(lambda _: clock() + skipped_s))
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
         await world.run(ALICE, "schedule renewals --deposit 1")
         account, anvil = await world.renewal_account(ALICE), world.source.anvil
@@ -523,17 +556,22 @@ async def test_a_backup_does_not_race_a_leader_that_renews_one_stream_after_anot
             await world.execute(ALICE, ALICE, bytes([number]))
         await world.transport(world.source, world.destination)
         nodes = [await start_aggregator(world, who, stack) for who in AGGREGATORS]
-        await until(lambda: all(len(node.report.streams()) == 8 for node in nodes))
+        await eventually(lambda: all(len(node.report.streams()) == 8 for node in nodes))
+        before = (await world.home.head()).number
         await world.source.disable(bad)
         await anvil.request("evm_setAutomine", False)
-        senders: list[str] = []
-        async with asyncio.timeout(30 * PATIENCE):
-            while len(replacements(nodes[0], account)) < 8:
-                await asyncio.sleep(1)
-                await anvil.mine()
-                senders += [
-                    one["from"] for one in await anvil.request("eth_getBlockReceipts", "latest") or ()
-                ]
+
+        async def renewal_senders() -> list[str]:
+            _disabling, *receipts = await receipts_after(world, before)
+            return [receipt["from"] for receipt in receipts]
+
+        while len(senders := await renewal_senders()) < 8:
+            await eventually(lambda: all(len(node.report.streams()) == 8 + len(senders) for node in nodes))
+            await eventually(lambda: has_pending(anvil))
+            skipped_s += block_s
+            await until_more(scans, 3 * len(nodes))
+            await anvil.mine()
+        await eventually(lambda: len(replacements(nodes[0], account)) == 8)
         await anvil.request("evm_setAutomine", True)
         assert (len(senders), len(set(senders))) == (8, 1)
 
@@ -597,10 +635,7 @@ async def test_a_policy_that_does_not_list_the_account_is_reported(
         assert "allow-starter" not in json.dumps((await world.run(ALICE, "doctor contracts"))[0])
 
 
-async def test_python_reader_rejects_a_disabled_table(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(streaming, "TABLE_RECHECK_S", 0.2)
+async def test_python_reader_rejects_a_disabled_table(tmp_path: Path) -> None:
     async with two_chains(tmp_path) as world:
         chain, creator, backend = world.home, world.account(ALICE).address, default_backend()
         view = await chain.phase(await world.execute(ALICE, ALICE, b""), 0)
@@ -617,6 +652,6 @@ async def test_python_reader_rejects_a_disabled_table(
         reader = streaming.StreamVerifier(chain, await chain.latest_workflow(creator, "ticker"), 0, b"")
         await reader.check(proof)
         await world.source.disable(view.reference_timestamp)
-        await asyncio.sleep(streaming.TABLE_RECHECK_S)
+        skip_time(streaming.TABLE_RECHECK_S)
         with pytest.raises(RefusedError, match="is disabled"):
             await reader.check(proof)
