@@ -6,7 +6,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.releases import open_releases
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.operations.project.settings import find_project
-from hourglass.operations.releases.building import build_project
+from hourglass.operations.releases.building import build_project, rebuild_project
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
@@ -29,12 +29,13 @@ async def definition_on_network(
         await chain.latest_workflow(creator, definition.name),
         await open_releases(chain, config),
     )
-    is_released = latest is not None and release_of(latest.definition) is not None
+    released = None if latest is None else release_of(latest.definition)
+    is_released = released is not None
     announced = {entry.digest for entry in await releases.announcements(creator)} if releases else set()
     if not (is_released or announced) or (folder := find_project()) is None:
         return definition
     try:
-        bundle = build_project(folder)
+        bundle = build_project(folder) if released is None else rebuild_project(folder, released)
     except ReleaseError:
         if is_released:
             raise

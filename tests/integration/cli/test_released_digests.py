@@ -5,14 +5,22 @@ import shutil
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from commands import run
 from released_code import generate_projects, releases_since, run_released, unpack_release
 
+from hourglass.certificate.digests import definition_hash
+from hourglass.errors import ConfigError
+from hourglass.operations.releases.local_source import definition_to_register
+from hourglass.project.workflow_files import load_workflow
+from hourglass.reasons import Reason
 from hourglass.releases.bundle import open_bundle, pack_bundle
 from hourglass.releases.manifest import Dependency
+from hourglass.workflow.release import with_release
 
 pytestmark = pytest.mark.slow
 
@@ -170,6 +178,21 @@ def test_changed_source_matches_by_no_rules(
     outcome = verify(folder, built / release / f"{name}.tar", with_bundle=True)
     assert (outcome["matches"], outcome["not_covered"]) == (False, [])
     assert outcome["diff"]
+
+
+async def test_registering_unchanged_source_keeps_its_earlier_release(built, tmp_path, monkeypatch):
+    folder = shutil.copytree(built / V6 / "uv", tmp_path / "uv")
+    monkeypatch.chdir(folder)
+    local = load_workflow(str(folder / "workflow.py")).compile()
+    released = with_release(local, sha256((built / V6 / "uv.tar").read_bytes()).digest())
+    latest = SimpleNamespace(version=1, definition=released, definition_hash=definition_hash(released))
+    network = SimpleNamespace(latest_workflow=AsyncMock(return_value=latest)), SimpleNamespace(releases=None)
+    assert await definition_to_register(*network, bytes(20), local) == released
+
+    (folder / "helper.py").write_text("ANSWER = 43\n")
+    with pytest.raises(ConfigError) as caught:
+        await definition_to_register(*network, bytes(20), local)
+    assert caught.value.reason is Reason.RELEASE_DIFFERS
 
 
 def test_a_bundle_cannot_add_a_dependency_that_the_source_lacks(built: Path, tmp_path: Path) -> None:
