@@ -44,6 +44,7 @@ from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
+from hourglass.runtime.disk_sync import SQLITE_PRAGMAS, sync_data
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -530,7 +531,7 @@ def _replace_operator_sets(watermarks: Mapping[OperatorSetId, ChainTime]) -> tup
 
 def _write_high_water_mark(mark: int, generation: int, state: str = OPEN) -> None:
     os.pwrite(mark, f"{generation}{state}".encode("ascii"), 0)
-    os.fdatasync(mark)
+    sync_data(mark)
 
 
 def rollback_file_of(path: Path) -> Path:
@@ -550,7 +551,8 @@ def may_be_outdated(marked: str, has_rollback_file: bool) -> bool:
 def _lock_journal(connection: sqlite3.Connection) -> None:
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     connection.execute("PRAGMA journal_mode = DELETE")
-    connection.execute("PRAGMA synchronous = EXTRA")
+    for pragma in SQLITE_PRAGMAS:
+        connection.execute(pragma)
     # Take the lock now rather than at the first signature, so that a second agent fails at startup.
     connection.execute("BEGIN EXCLUSIVE")
     connection.execute("COMMIT")

@@ -29,6 +29,7 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.releases.bundle import Bundle, open_bundle
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.releases.staging import STAGING_PREFIX
+from hourglass.runtime.disk_sync import sync_file, sync_folder
 from hourglass.workflow.identifiers import Address
 
 DECISIONS, LATEST_DECISIONS, SPARES = "decisions", "latest-decisions", "spare-rejections"
@@ -132,7 +133,7 @@ class CreatorFolder:
             separator = "" if file.read(1) in (b"", b"\n") else "\n"
             file.write((separator + "".join(f"{line}\n" for line in lines)).encode())
             file.flush()
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
 
     def _decision_files(self, digest: bytes) -> tuple[Path, Path]:
         name = f"0x{self.creator.hex()}-{digest.hex()}"
@@ -153,7 +154,7 @@ class CreatorFolder:
                     raise
                 spare.unlink(missing_ok=True)  # frees a block for the folder's new entry
             else:
-                _sync_folder(file.parent)
+                sync_folder(file.parent)
                 return True
         return False
 
@@ -198,20 +199,12 @@ def write_atomically(path: Path, data: bytes) -> None:
             os.fchmod(descriptor, FILE_MODE)
             file.write(data)
             file.flush()
-            os.fsync(descriptor)
+            sync_file(descriptor)
         os.replace(temporary, path)
     finally:
         with suppress(FileNotFoundError):
             os.unlink(temporary)
-    _sync_folder(path.parent)
-
-
-def _sync_folder(path: Path) -> None:
-    folder = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
+    sync_folder(path.parent)
 
 
 def _decode_record(fields: Mapping[str, Any]) -> Record:

@@ -1,11 +1,12 @@
 """Creates a folder atomically, so that it is either complete or absent, even after a power failure."""
 
-import os
 import shutil
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+from hourglass.runtime.disk_sync import sync_tree
 
 STAGING_PREFIX = ".staging-"
 """The name prefix of temporary folders that are still being written. A killed process can leave such a folder behind.
@@ -26,10 +27,7 @@ class Staging:
 
     def flush(self, checkpoint: Callable[[], None] = lambda: None) -> None:
         """Write the content to disk. `checkpoint` runs before each file, and may raise to abort."""
-        for folder, _, names in os.walk(self.content):
-            for name in (*names, "."):
-                checkpoint()
-                _fsync(Path(folder, name))
+        sync_tree(self.content, checkpoint)
 
     def commit(self) -> None:
         """Move the content to the destination. Raises OSError if the destination is not empty."""
@@ -50,11 +48,3 @@ def staged(destination: Path) -> Iterator[Path]:
         staging.commit()
     finally:
         staging.discard()
-
-
-def _fsync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

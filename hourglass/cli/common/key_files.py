@@ -26,7 +26,8 @@ from hourglass.keystores.ethereum import (
     read_ethereum_keystore,
     write_ethereum_keystore,
 )
-from hourglass.secrets.files import POSIX, read_key_file
+from hourglass.runtime.disk_sync import sync_file, sync_folder
+from hourglass.secrets.files import read_key_file
 from hourglass.secrets.slow_keystores import warn_if_slow
 from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import WORD_BYTES
@@ -175,22 +176,11 @@ def write_private_file(path: Path, data: bytes | Iterable[bytes]) -> None:
         with os.fdopen(descriptor, "wb") as file:
             file.writelines([data] if isinstance(data, bytes) else data)
             file.flush()
-            os.fsync(file.fileno())
-        _sync_folder(path.parent)
+            sync_file(file.fileno())
+        sync_folder(path.parent)
     except OSError as error:
         path.unlink()
         raise invalid_config_error(f"{path}: {error.strerror}.") from error
     except BaseException:
         path.unlink()
         raise
-
-
-def _sync_folder(path: Path) -> None:
-    """Flush a folder to disk, so that a new file's directory entry survives a crash. Does nothing on Windows."""
-    if not POSIX:
-        return
-    folder = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
