@@ -14,6 +14,7 @@ from hourglass.cli.commands import RootGroup
 from hourglass.cli.common.exit_codes import Exit, exit_code
 from hourglass.cli.common.output import enable_ascii_fallback, print_error
 from hourglass.errors import HourglassError
+from hourglass.project.name_clashes import describe_name_clash
 from hourglass.settings.usage_errors import invalid_config_error
 
 EXIT_INTERRUPTED = 130
@@ -78,6 +79,9 @@ def main() -> None:
             for note in getattr(raised, "__notes__", ()):
                 typer.echo(note, err=True)
             sys.exit(exit_code(error))
+        if clash := describe_name_clash(error):
+            print_error(clash)
+            sys.exit(Exit.USAGE)
         if isinstance(error, OSError) and error.errno in DISK_FULL_ERRNOS:
             print_error("The disk is full, so the output is incomplete. → Free some space.")
             sys.exit(Exit.FAILED)

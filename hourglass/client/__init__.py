@@ -20,6 +20,7 @@ from hourglass.operations.feeds.site import DeployedContract
 from hourglass.operations.registration import Registration
 from hourglass.operations.safe.files import SafeBatch
 from hourglass.operations.streaming import Streamed
+from hourglass.project.name_clashes import explain_name_clashes
 
 __all__ = [
     "Client",
@@ -32,3 +33,5 @@ __all__ = [
     "SafeBatch",
     "Streamed",
 ]
+
+explain_name_clashes()

@@ -11,7 +11,8 @@ from pathlib import Path
 from types import ModuleType
 
 from hourglass.project.contract_addresses import CHAIN
-from hourglass.project.workflow_files import INTERNAL_PACKAGES, executed_files
+from hourglass.project.name_clashes import INTERNAL_PACKAGES
+from hourglass.project.workflow_files import executed_files
 
 KEPT_MODULES = frozenset({"__main__", "hourglass", *INTERNAL_PACKAGES, *sys.stdlib_module_names})
 

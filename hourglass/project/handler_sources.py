@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.errors import HourglassError
+from hourglass.project.name_clashes import describe_name_clash
 from hourglass.project.sandbox_errors import add_sandbox_cause, iter_causes
 from hourglass.workflow.http import HttpRefusedError
 
@@ -79,6 +80,8 @@ def exception_text(error: BaseException) -> str:
     TimeoutError, have no message.
     """
     text = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    if (clash := describe_name_clash(error)) not in text:
+        return f"{text.removesuffix('.')}. {clash.removesuffix('.')}"
     for cause in iter_causes(error):
         if isinstance(cause, HttpRefusedError) and cause is not error:
             # SDKs report every refusal as a connection error.

@@ -19,12 +19,11 @@ from hourglass.errors import ConfigError, HourglassError
 from hourglass.project.contract_addresses import PROJECT, project_folder, requested_contracts
 from hourglass.project.executed_files import ExecutedFiles, UncachedLoader
 from hourglass.project.handler_sources import exception_text
+from hourglass.project.name_clashes import INTERNAL_PACKAGES
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring import Workflow
 
-INTERNAL_PACKAGES = ("agent", "aggregator", "messages")
-"""Hourglass's top-level package names, which a project's own modules may also use."""
 SOURCE_FOLDER = "src"
 executed_files = ExecutedFiles()
 

@@ -14,7 +14,6 @@ import typer
 from rich.table import Column, Table
 from rich.text import Text
 
-import hourglass
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOption, load_network
@@ -23,6 +22,7 @@ from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import Screen, out
 from hourglass.cli.common.settings_models import NodeType, load_settings_model
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade, stops
+from hourglass.project.name_clashes import INSTALL_ROOT, INTERNAL_PACKAGES
 from hourglass.settings.usage_errors import invalid_config_error
 
 STYLES = {
@@ -32,8 +32,6 @@ STYLES = {
     CheckStatus.STOPS: "bold red",
     CheckStatus.UNKNOWN: "dim",
 }
-PROJECT_PACKAGES = ("agent", "aggregator", "messages")
-INSTALL_ROOT = Path(hourglass.__file__).resolve().parents[1]
 
 
 class DoctorTarget(Enum):
@@ -113,7 +111,7 @@ def check_shadowed_packages() -> list[CheckResult]:
     Call this before importing those packages: a node cannot start if one of them is shadowed.
     """
     failures = []
-    for name in PROJECT_PACKAGES:
+    for name in INTERNAL_PACKAGES:
         spec = importlib.util.find_spec(name)
         if spec is not None and spec.origin is not None:
             if Path(spec.origin).resolve() == INSTALL_ROOT / name / "__init__.py":
