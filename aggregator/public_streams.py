@@ -3,7 +3,6 @@
 The port has its own connection limit, so readers cannot displace health probes, Prometheus or the console.
 """
 
-import resource
 import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -16,9 +15,8 @@ from aggregator.stream_routes import StreamRoutes
 from hourglass.errors import ConfigError
 from hourglass.monitoring.status_server import MAX_CONNECTIONS, Listener, RequestHandler, serve_application
 from hourglass.reasons import Reason
+from hourglass.runtime.open_files import NODE_FILES, raise_open_file_limit
 
-NODE_FILES = 1_024
-"""The open files that the node needs for everything else."""
 SEND_BUFFER_BYTES = 64 * 1024
 """The kernel's buffer for each connection. By default, it grows to megabytes for a reader that has stalled."""
 ACCEPT_PAUSE_S = 0.002
@@ -93,12 +91,9 @@ async def _prepare_response(request: web.Request, response: web.StreamResponse) 
 
 
 def _allow_open_files(needed: int) -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if hard != resource.RLIM_INFINITY and hard < needed:
+    if (allowed := raise_open_file_limit(needed)) < needed:
         detail = (
-            f"`public_streams.max_readers` needs {needed:,} open files, but the process may open {hard:,}. "
+            f"`public_streams.max_readers` needs {needed:,} open files, but the process may open {allowed:,}. "
             "Lower the setting, or raise the limit with `ulimit -n` or systemd's LimitNOFILE."
         )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
-    if soft != resource.RLIM_INFINITY and soft < needed:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard))

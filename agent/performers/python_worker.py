@@ -79,6 +79,7 @@ all other phases.
 """
 GRACE_S = 1.0
 """Time that handlers get to clean up after the agent exits. On Linux, the kernel kills the worker at once instead."""
+PARENT_POLL_MS = 1_000
 MAX_ERROR_LENGTH = 20_000
 """Maximum length of an exception message sent to the agent. Truncating a message can cut a secret in two, and the agent
 would not recognize the remaining part. This limit therefore exceeds the agent's own limit by more than
@@ -598,10 +599,12 @@ def _enable_info_logs() -> None:
 
 
 def _exit_with_agent(requests: int) -> None:
-    """Wait until the agent's end of the pipe closes, then kill this process group after a grace period."""
-    pipe = select.poll()
-    pipe.register(requests, 0)  # poll reports a hang-up even with an empty event mask
-    pipe.poll()
+    """Wait until the agent exits or closes its pipe, then kill this process group after a grace period."""
+    pipe, agent = select.poll(), os.getppid()
+    pipe.register(requests, 0)
+    # Linux reports a hang-up even with an empty event mask. macOS does not, so also watch for a new parent.
+    while not pipe.poll(PARENT_POLL_MS) and os.getppid() == agent:
+        pass
     time.sleep(GRACE_S)
     os.killpg(0, signal.SIGKILL)
 

@@ -9,6 +9,8 @@ from collections.abc import Collection, Iterable
 # These system calls have the same numbers on x86-64 and arm64. The C library has no wrappers for them.
 CREATE_RULESET, ADD_RULE, RESTRICT_SELF = 444, 445, 446
 QUERY_VERSION = RULE_PATH_BENEATH = 1
+O_PATH = 0o10000000
+"""The same on x86-64 and arm64. `os` defines this flag only on Linux."""
 WRITE_FILE, READ_FILE, READ_DIR = 1 << 1, 1 << 2, 1 << 3
 FILE_RIGHTS_BY_ABI = {1: 13, 2: 14, 3: 15, 4: 15, 5: 16}
 """The number of file access rights that each ABI version defines."""
@@ -60,7 +62,7 @@ def _allow_reading(ruleset: int, path: str, hidden: Collection[str]) -> None:
 
 def _allow(ruleset: int, path: str, rights: int) -> None:
     try:
-        descriptor = os.open(path, os.O_PATH)
+        descriptor = os.open(path, O_PATH)
     except (FileNotFoundError, NotADirectoryError, PermissionError):
         return
     try:

@@ -16,6 +16,7 @@ import os
 import socket
 import ssl
 import struct
+import sys
 import threading
 import time
 from collections.abc import AsyncIterator, Callable
@@ -61,7 +62,10 @@ FRAME_TIMEOUT_S = 5.0
 """Timeout for receiving the rest of a frame after its header, and for sending a response."""
 SOCKET_MODE, SHARED_SOCKET_MODE = 0o600, 0o666
 """Socket file modes. If `users` is set, anyone can connect, and the server checks the peer's user ID."""
-CREDENTIALS = "3i"
+CREDENTIALS = struct.Struct("4xI")
+"""The start of Linux's `struct ucred` and of macOS's `struct xucred`. The second field of both is the user ID."""
+SOL_LOCAL, LOCAL_PEERCRED, XUCRED_BYTES = 0, 1, 76
+"""From macOS's sys/un.h and sys/ucred.h."""
 
 log = structlog.get_logger(__name__)
 
@@ -258,7 +262,7 @@ async def _listen(config: SignerListenConfig, client_connected: ClientConnected)
     except OSError as error:
         where = config.socket or config.address
         raise ConfigError(
-            Reason.INVALID_CONFIG, f"The signer can't listen on {where}: {error.strerror}."
+            Reason.INVALID_CONFIG, f"The signer can't listen on {where}: {error.strerror or error}."
         ) from error
 
 
@@ -293,8 +297,11 @@ def _peer_uid(writer: asyncio.StreamWriter) -> int | None:
     connection = writer.get_extra_info("socket")
     if connection.family != socket.AF_UNIX:
         return None
-    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize(CREDENTIALS))
-    _, user, _ = struct.unpack(CREDENTIALS, credentials)
+    if sys.platform == "darwin":
+        credentials = connection.getsockopt(SOL_LOCAL, LOCAL_PEERCRED, XUCRED_BYTES)
+    else:
+        credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
+    (user,) = CREDENTIALS.unpack_from(credentials)
     return int(user)
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from hourglass.chain.calls import Account
+from hourglass.runtime.open_files import raise_open_file_limit
 from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
 from hourglass.testing.deployment import (
     LOCAL_FEES,
@@ -168,7 +169,8 @@ class LocalNetwork:
 def temporary_folder() -> Iterator[Path]:
     """Yield a temporary folder that is removed when the context exits."""
     with tempfile.TemporaryDirectory(prefix="hourglass-") as folder:
-        yield Path(folder)
+        # On macOS, the path has a symbolic link, and handlers report their files by the resolved path.
+        yield Path(folder).resolve()
 
 
 @asynccontextmanager
@@ -182,6 +184,7 @@ async def start_local(
     `announce` receives a progress message as each component becomes ready. `prepare` is called with the network before
     the nodes start, and may change their settings.
     """
+    raise_open_file_limit()
     async with AsyncExitStack() as stack:
         folder = stack.enter_context(temporary_folder())
         operator_secrets = [

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -117,7 +118,11 @@ def _inherited_environment() -> dict[str, str]:
     """Return the environment for a test node. The `HOURGLASS_*` settings are removed, because they are meant for the
     user's own node.
     """
-    return {
+    # Without any proxy variable, urllib queries macOS's system settings, which can crash a forked process.
+    defaults: dict[str, str] = {}
+    if sys.platform == "darwin":
+        defaults["no_proxy"] = os.environ.get("NO_PROXY") or "localhost"
+    return defaults | {
         name: value
         for name, value in os.environ.items()
         if name == TRACEBACK_ENV_VAR or not name.startswith(SETTINGS_ENV_PREFIX)

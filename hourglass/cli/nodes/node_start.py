@@ -12,6 +12,7 @@ from pydantic import BaseModel
 
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.common.log_setup import redact_tracebacks, set_up_logs
+from hourglass.runtime.open_files import raise_open_file_limit
 from hourglass.secrets.files import is_world_accessible, register_environment_secrets, register_secret_file
 from hourglass.secrets.known import KNOWN
 from hourglass.secrets.settings import secrets_in_command, secrets_in_urls
@@ -50,6 +51,7 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
     set_up_logs()
     log_slow_keystores()
     protect_process_memory()
+    raise_open_file_limit()
     settings = load_node_settings(path, model)
     register_secrets_for_redaction(settings)
     redact_tracebacks()

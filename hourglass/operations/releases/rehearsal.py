@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import json
 import os
+import platform
 import re
 import shutil
 import sys
@@ -95,7 +96,7 @@ async def _load_confined(
     bundle: Bundle, code: Path, packages: Path, environment: dict[str, str]
 ) -> str | None:
     """Return the failure, which is empty if the bundle loads. Return None if the sandbox cannot be used."""
-    if sys.platform != "linux":
+    if platform.system() != "Linux":
         return None
     try:
         from agent.releases.loading import load_release
