@@ -4,10 +4,8 @@ The probe takes the same path as every other worker, so it meets the same system
 It runs no author's code, so no release can make it fail.
 """
 
-import os
-
 from agent.performers.python import PythonPerformer
-from agent.sandbox.confinement import Confinement, require_confined
+from agent.sandbox.confinement import Confinement
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
@@ -32,6 +30,14 @@ async def probe_worker(confinement: Confinement | None) -> int:
 
 async def probe_sandbox() -> int:
     """Start a confined worker, and return the Landlock ABI version in use. Raises ConfigError."""
-    if os.name != "posix":
-        return require_confined({"unconfined": "the sandbox needs Linux"})
     return await probe_worker(Confinement())
+
+
+async def find_missing_sandbox() -> str | None:
+    """Return the cause if this system has no sandbox. Any other failure to start a worker returns None."""
+    try:
+        await probe_sandbox()
+    except ConfigError as error:
+        if error.reason is Reason.SANDBOX_UNAVAILABLE:
+            return error.detail
+    return None

@@ -532,7 +532,7 @@ class PythonPerformer:
         failure_text = "the worker process exited while loading"
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                if self.confinement is not None:
+                if self.confinement is not None and not self.confinement.is_waived:
                     self.landlock_abi = require_confined(await worker.receive())
                 if (message := await worker.receive()) is not None:
                     return parse_hello(message, len(self.specs))

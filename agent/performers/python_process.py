@@ -31,7 +31,7 @@ from agent.performers.python_messages import (
     Response,
     parse_message,
 )
-from agent.sandbox.confinement import START_DIRECTORY, Confinement, confined_environment
+from agent.sandbox.confinement import START_DIRECTORY, Confinement, confined_environment, require_linux
 from agent.sandbox.metering import RESPONSE_ALLOWANCE_S, metered, open_metered_pipe
 from agent.sandbox.output import log_untrusted_lines
 from agent.sandbox.quota import STARTS_PER_VIOLATION, Quota
@@ -267,11 +267,15 @@ async def start_process(
     A sandboxed worker first sends a message that says whether the sandbox was applied. Every worker then sends a
     description of its workflows.
 
-    Raises OSError, or ConfigError(SANDBOX_EXPOSES_SECRET).
+    Raises OSError, or ConfigError(SANDBOX_EXPOSES_SECRET | SANDBOX_UNAVAILABLE).
     """
     options: Message = {"release": None if release is None else release.hex()}
+    is_confined = confinement is not None and not confinement.is_waived
+    if is_confined:
+        # Without /proc, the supervisor would kill the launcher before it could report the cause.
+        require_linux()
     if confinement is not None:
-        options["confined"] = True
+        options["confined"] = is_confined
         options["import_paths"] = [str(path.absolute()) for path in confinement.import_paths]
         # Leave threads for the author's other processes, and for libraries that start their own.
         options["threads"] = confinement.quota.limits.threads // 4
@@ -298,12 +302,16 @@ async def start_process(
         passed = [worker_read_fd, worker_write_fd]
         script = [str(WORKER), *map(str, passed), json.dumps(options), *specs]
         lifeline = on_failure.enter_context(ExitStack())
-        if confinement is None:
-            command, variables = [sys.executable, *script], child_environment(environment)
+        if not is_confined:
             lifeline_read_fd, lifeline_write_fd = os.pipe()
             workers_ends.callback(os.close, lifeline_read_fd)
             lifeline.callback(os.close, lifeline_write_fd)
             passed.append(lifeline_read_fd)
+        if confinement is None:
+            command, variables = [sys.executable, *script], child_environment(environment)
+        elif confinement.is_waived:
+            command = confinement.command(script, worker_write_fd, passed)
+            variables = confined_environment(environment)
         else:
             thread_gate, workers_gate = socket.socketpair()
             on_failure.enter_context(thread_gate)
@@ -324,14 +332,15 @@ async def start_process(
         )
         on_failure.callback(_kill_group, process.pid)
         quota = None if confinement is None else confinement.quota
-        if quota is None:
+        if not is_confined:
             tie_to_agent(process.pid, lifeline_read_fd)
+        if quota is None:
             output = tasks.create_task(log_lines("handler", output_read_fd))
         else:
             source = {} if release is None else {"release": f"0x{release.hex()}"}
             output = tasks.create_task(log_untrusted_lines(output_read_fd, quota, **source))
         worker = PythonProcess(process, requests, responses, responses_transport, output, quota, lifeline)
-        if quota is not None:
+        if quota is not None and is_confined:
             worker.start_supervision(tasks, quota, thread_gate)
         on_failure.pop_all()
     return worker
@@ -351,7 +360,8 @@ def tie_to_agent(group: int, pipe: int) -> None:
 
 
 def _kill_group(pid: int) -> None:
-    with suppress(ProcessLookupError):
+    # macOS returns EPERM for a group whose processes have all exited, but are not yet reaped.
+    with suppress(ProcessLookupError, PermissionError):
         os.killpg(pid, signal.SIGKILL)
 
 

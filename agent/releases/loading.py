@@ -11,6 +11,7 @@ from agent.sandbox.quota import Quota
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.releases.manifest import Manifest
+from hourglass.releases.sandbox_waiver import SandboxWaiver
 from hourglass.releases.text import quoted
 
 
@@ -24,12 +25,19 @@ async def load_release(
     quota: Quota,
     protected: tuple[Path, ...] = (),
     egress: Egress | None = None,
+    waiver: SandboxWaiver | None = None,
 ) -> AsyncIterator[PythonPerformer]:
     """Start a confined process that can read the release's two folders, and stop it on exit.
 
+    With a `waiver`, the process is not confined, and starts only if the waiver covers the release.
+
     Raises ConfigError if the workflows do not load, or compile to other definitions than the manifest's.
     """
-    confinement = Confinement((code,), (packages,), quota, protected, directory=code)
+    if waiver is not None:
+        waiver.require_covers(digest)
+    confinement = Confinement(
+        (code,), (packages,), quota, protected, directory=code, is_waived=waiver is not None
+    )
     async with PythonPerformer.start(
         manifest.specs(code), environment, confinement=confinement, release=digest, egress=egress
     ) as performer:

@@ -4,6 +4,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import structlog
+
 from agent.config import AgentConfig
 from agent.releases.jobs import Sources
 from agent.releases.manager import ChangedSettings, ReleaseManager
@@ -16,6 +18,9 @@ from hourglass.bus.store import BundleStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.releases import open_releases
 from hourglass.project.contract_addresses import CHAIN
+from hourglass.releases.sandbox_waiver import SandboxWaiver
+
+log = structlog.get_logger(__name__)
 
 
 @asynccontextmanager
@@ -25,8 +30,9 @@ async def follow_releases(
     store: BundleStore,
     settings_file: Path | None = None,
     changed_settings: ChangedSettings = lambda: None,
+    waiver: SandboxWaiver | None = None,
 ) -> AsyncIterator[Releases]:
-    """Follow the accepted creators for the duration of the context.
+    """Follow the accepted creators for the duration of the context. `waiver` comes from `find_local_waiver`.
 
     Raises:
         ConfigError: The directory or a creator's settings cannot be used.
@@ -35,6 +41,8 @@ async def follow_releases(
     if config.releases is None or (contract := await open_releases(chain, config.chain)) is None:
         yield NoReleases()
         return
+    if waiver is not None:
+        log.warning("this local agent has no sandbox, and runs its user's own releases unconfined")
 
     async def head_time() -> int:
         return (await chain.head()).timestamp
@@ -47,6 +55,7 @@ async def follow_releases(
         chain_slots=SharedSlots(CHAIN_READ_SLOTS),
         chain=config.chain,
         other_chains=config.chains,
+        waiver=waiver,
     )
     sources = Sources(contract, head_time, runtime, chain, config.chains)
     async with ReleaseManager.open(config.releases, sources, changed_settings) as manager:

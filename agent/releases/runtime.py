@@ -24,6 +24,7 @@ from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
+from hourglass.releases.sandbox_waiver import SandboxWaiver
 from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
@@ -72,6 +73,7 @@ class ConfinedRuntime(Downloader):
         histories: The histories of the creator's secrets, which outlive a change of settings.
         chain: The endpoints of the creator's RPC connection.
         other_chains: The endpoints of the other chains that releases may declare.
+        waiver: The result of `find_local_waiver`.
     """
 
     def __init__(
@@ -84,7 +86,9 @@ class ConfinedRuntime(Downloader):
         histories: SharedHistories | None = None,
         chain: ConnectionConfig | None = None,
         other_chains: tuple[ConnectionConfig, ...] = (),
+        waiver: SandboxWaiver | None = None,
     ) -> None:
+        self._waiver = waiver
         self._environment = {**environment, **config.environment}
         loads_with = sys.version, __version__, sorted(self._environment.items()), config.limits.model_dump()
         self.fingerprint = f"{zlib.crc32(repr(loads_with).encode()):08x}"
@@ -129,6 +133,7 @@ class ConfinedRuntime(Downloader):
             self.quota,
             protected=(*self._protected, *protected),
             egress=Egress(manifest.hosts, manifest.secrets, self.host),
+            waiver=self._waiver,
         ) as code:
             if code.has_stream:
                 # The first tick cannot wait for the host that reads how its execution was started.
@@ -155,8 +160,9 @@ class ConfinedRuntimes:
         chain_slots: SharedSlots,
         chain: ConnectionConfig | None = None,
         other_chains: tuple[ConnectionConfig, ...] = (),
+        waiver: SandboxWaiver | None = None,
     ) -> None:
-        self._chain, self._other_chains = chain, other_chains
+        self._chain, self._other_chains, self._waiver = chain, other_chains, waiver
         self._shared = store, environment, protected, chain_slots
         self._histories: dict[str, SharedHistories] = {}
 
@@ -165,4 +171,6 @@ class ConfinedRuntimes:
         ConfigError.
         """
         histories = self._histories.setdefault(config.address.lower(), SharedHistories())
-        return ConfinedRuntime(config, *self._shared, histories, self._chain, self._other_chains)
+        return ConfinedRuntime(
+            config, *self._shared, histories, self._chain, self._other_chains, self._waiver
+        )

@@ -68,6 +68,8 @@ class Confinement:
             process does not start if a readable path covers one. A readable path may lie inside a protected folder.
         directory: The working directory, from which relative workflow specs are resolved. Defaults to the agent's.
         hidden: Files below the readable folders that the process cannot read.
+        is_waived: If True, the process gets a confined process's imports, variables and working directory, but no
+            restrictions. Only `load_release` sets this, for a release that a `SandboxWaiver` covers.
     """
 
     readable: tuple[Path, ...] = ()
@@ -76,6 +78,7 @@ class Confinement:
     protected: tuple[Path, ...] = ()
     directory: Path | None = None
     hidden: tuple[Path, ...] = ()
+    is_waived: bool = False
 
     def command(
         self, script: Sequence[str], report: int, descriptors: Sequence[int], thread_gate: int | None = None
@@ -99,6 +102,7 @@ class Confinement:
             "package": str(PACKAGE),
             "memory_mib": self.quota.limits.memory_mib,
             "thread_gate": thread_gate,
+            "is_waived": self.is_waived,
             "max_abi": MAX_ABI,
             "parent": os.getpid(),
             "report": report,
@@ -114,6 +118,12 @@ class Confinement:
             if os.access(current := Path.cwd(), os.X_OK):
                 return current
         return Path(START_DIRECTORY)
+
+
+def require_linux() -> None:
+    """Raise ConfigError(SANDBOX_UNAVAILABLE) on another operating system."""
+    if sys.platform != "linux":
+        require_confined({"unconfined": f"the sandbox needs Linux, and this system is {sys.platform}"})
 
 
 def require_confined(report: dict[str, Any] | None) -> int:

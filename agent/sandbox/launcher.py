@@ -2,6 +2,8 @@
 
 `agent.sandbox.confinement` writes the policy, as JSON. Before the script runs, the launcher reports to the agent in one
 msgpack message, which no author's code can have influenced. After any failure it exits without running the script.
+
+A policy with `is_waived` sets up only the imports and the working directory. See `agent.releases.local_waiver`.
 """
 
 import _socket
@@ -34,7 +36,7 @@ THREAD_STACK_BYTES = 2 * MIB
 
 def confine(policy: dict[str, Any]) -> int:
     """Confine this process for good, and return the Landlock ABI version in use. Raises OSError."""
-    if sys.platform != "linux" or os.uname().machine not in ARCHITECTURES or sys.maxsize < 2**32:
+    if os.uname().sysname != "Linux" or os.uname().machine not in ARCHITECTURES or sys.maxsize < 2**32:
         raise OSError(errno.ENOSYS, "the sandbox needs 64-bit Linux on x86-64 or arm64")
     here = os.path.dirname(__file__)
     landlock, seccomp = (_load(name, os.path.join(here, f"{name}.py")) for name in ("landlock", "seccomp"))
@@ -109,12 +111,13 @@ def main() -> None:
         if descriptor > 2 and descriptor not in (*policy["descriptors"], policy["thread_gate"]):
             with suppress(OSError):  # the listing's own descriptor is already closed
                 os.close(descriptor)
-    try:
-        abi = confine(policy)
-    except OSError as error:
-        os.write(report, msgpack.packb({"unconfined": error.strerror or str(error)}))
-        sys.exit(1)
-    os.write(report, msgpack.packb({"confined": abi}))
+    if not policy.get("is_waived"):
+        try:
+            abi = confine(policy)
+        except OSError as error:
+            os.write(report, msgpack.packb({"unconfined": error.strerror or str(error)}))
+            sys.exit(1)
+        os.write(report, msgpack.packb({"confined": abi}))
     sys.argv = sys.argv[2:]
     if sys.argv:
         os.chdir(policy["directory"])

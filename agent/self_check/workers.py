@@ -40,10 +40,11 @@ class WorkerCheck:
     """The error of the latest probe, or None if the probe succeeded."""
 
     @classmethod
-    async def start(cls, config: AgentConfig) -> "WorkerCheck":
+    async def start(cls, config: AgentConfig, has_waiver: bool = False) -> "WorkerCheck":
         """Create the check with its first result, so that the agent is never reported ready without evidence."""
         has_releases = config.releases is not None
-        check = cls(bool(config.workflows), has_releases, has_releases or config.sandbox is not None)
+        needs_sandbox = (has_releases and not has_waiver) or config.sandbox is not None
+        check = cls(bool(config.workflows), has_releases, needs_sandbox)
         if has_releases:
             await check._probe()
         return check

@@ -48,8 +48,10 @@ def rehearse(
 
 
 async def _run(folder: Path, block_s: float) -> None:
+    from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
     from hourglass.testing.rehearsal import start_rehearsal
 
+    await waive_missing_sandbox()
     print_note("Starting two local chains …")
     async with start_rehearsal() as rehearsal:
         await write_rehearsal_files(folder, rehearsal)

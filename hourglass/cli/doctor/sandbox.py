@@ -8,6 +8,7 @@ from agent.config import AgentConfig
 from agent.host.messages import HostSettings
 from agent.host.supervisor import probe_host
 from agent.performers.probe import probe_sandbox
+from agent.releases.local_waiver import find_local_waiver
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, warns
@@ -27,6 +28,10 @@ async def check_sandbox(resources: NodeResources) -> AsyncIterator[CheckResult]:
     try:
         abi = await probe_sandbox()
     except ConfigError as error:
+        if settings.sandbox is None and await find_local_waiver(settings) is not None:
+            message = f"This local agent runs the releases that you publish here unconfined. {error.detail}"
+            yield warns(message, Reason.SANDBOX_UNAVAILABLE)
+            return
         if is_needed:
             raise
         yield passes(f"This host has no sandbox, and these settings need none. {error.detail}")

@@ -14,7 +14,7 @@ from rich.live import Live
 from rich.markup import escape
 
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.screen import out, parse_markup
+from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.demo_progress import ExecutionProgress, progress_lines
 from hourglass.cli.local.dev import (
@@ -79,8 +79,12 @@ async def _run_demo(template: str) -> None:
         code = ast.parse((folder / template / "workflow.py").read_text("utf-8"))
         out.print(f"{ast.get_docstring(code)}\n", style="bold")
         # Import after the first output, because the import takes almost a second.
+        from agent.performers.probe import find_missing_sandbox
         from hourglass.testing.local_network import start_local
 
+        if cause := await find_missing_sandbox():
+            message = f"Warning: this system has no sandbox, so handlers run with your permissions. {cause}\n"
+            err.print(message, style="yellow")
         async with (
             serve_example_prices(PRICES_CENTS) as feed_url,
             start_local(

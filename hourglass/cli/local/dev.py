@@ -181,6 +181,7 @@ def dev(
         _require_free_port(option, port)
     preload()
     # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
+    from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
     from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
     from hourglass.operations.project.dev_settings import DevConfig
     from hourglass.operations.project.settings import find_project, load_project
@@ -216,6 +217,8 @@ def dev(
             _warn(f"Operators lack the secret {name}: pass --secret {name}=VALUE.")
         if settings.sandbox if sandbox is None else sandbox:
             resolved_plan = await with_sandbox(resolved_plan, folder, _warn)
+        if resolved_plan.sandbox is None:
+            await waive_missing_sandbox()
         accepting = (replace(operator, releases={"index": index}) for operator in resolved_plan.operators)
         resolved_plan = replace(resolved_plan, operators=tuple(accepting))
         resolved_plan = replace(

@@ -93,8 +93,8 @@ async def with_sandbox(
         await probe_sandbox()
     except ConfigError as error:
         warn(
-            "This system cannot confine handlers, so code that works here may fail on operators, and published "
-            f"releases do not run here. {error.detail}"
+            "This system cannot confine handlers, so they run with your permissions, and code that works here may "
+            f"fail on operators. {error.detail}"
         )
         return plan
     # A release gets no environment variables, so do not let code depend on the preset one.

@@ -14,6 +14,7 @@ from agent.node_io import Connections
 from agent.other_endpoints import connect_other_chains
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
+from agent.releases.local_waiver import find_local_waiver
 from agent.releases.opening import follow_releases
 from agent.remote_deliveries import WatchedChains
 from agent.self_check.watch import run_self_checks
@@ -93,11 +94,12 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             node.group.create_task(run_self_checks(chain, config, node))
 
         changed_settings = SettingsFile(path, config.releases).changed_releases
+        waiver = await find_local_waiver(config)
         releases = await stack.enter_async_context(
-            follow_releases(config, chain, NatsStore(bus), path, changed_settings)
+            follow_releases(config, chain, NatsStore(bus), path, changed_settings, waiver)
         )
         handlers = Handlers(performer, config.handler_timeout_s, files, releases)
         watched = WatchedChains(deliveries, remotes)
-        workers = await WorkerCheck.start(config)
+        workers = await WorkerCheck.start(config, has_waiver=waiver is not None)
         connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators, workers, others)
         await run_agent(config, connections, ready, stop.requested)

@@ -49,6 +49,7 @@ from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
+from hourglass.releases.sandbox_waiver import find_waiver
 from hourglass.releases.text import quoted
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
@@ -151,6 +152,11 @@ async def publish_project(
         payer, folder, workflows, definitions, options.max_fee, confirm, options.force
     )
     switch.declared, definitions = await declarations.review()
+    if (waiver := find_waiver(payer.chain.chain_id)) is not None:
+        waiver.add(bundle.digest)
+        payer.progress.note(
+            "! Local operators that have no sandbox run this release unconfined, with your permissions."
+        )
     async with open_bus(payer, options) as bus:
         await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
         await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
