@@ -1,6 +1,5 @@
 """The local network's OperatorTable answers as EigenLayer's verifier does: its accept/reject table on a real EVM."""
 
-import asyncio
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -9,8 +8,8 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from effort import PATIENCE
 from eth_hash.auto import keccak
+from waiting import eventually
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
@@ -24,8 +23,6 @@ CHAIN_ID = 1
 GENESIS = 1_759_990_000
 TABLE = load_contract("OperatorTable")
 STALE_SET = 6
-PATIENCE_S = 10.0 * PATIENCE
-POLL_S = 0.002
 CALL_GAS = 5_000_000
 """Far more than any certificate here costs, far less than what an off-curve point burns on EigenLayer's verifier."""
 
@@ -70,17 +67,15 @@ class Network:
 
     async def mined(self, tx_hash: str) -> dict[str, Any]:
         """The receipt, as soon as there is one."""
-        async with asyncio.timeout(PATIENCE_S):
-            while (receipt := await self.anvil.request("eth_getTransactionReceipt", tx_hash)) is None:
-                await asyncio.sleep(POLL_S)
-        found: dict[str, Any] = receipt
-        return found
+        return await eventually(lambda: self.anvil.request("eth_getTransactionReceipt", tx_hash))
 
     async def revert(self, snapshot: str) -> None:
         """Undo what was mined since, once the pool has let go of it: it would drop the next one with the same nonce."""
-        async with asyncio.timeout(PATIENCE_S):
-            while int((await self.anvil.request("txpool_status"))["pending"], 16):
-                await asyncio.sleep(POLL_S)
+
+        async def is_mempool_empty() -> bool:
+            return not int((await self.anvil.request("txpool_status"))["pending"], 16)
+
+        await eventually(is_mempool_empty)
         await self.anvil.request("evm_revert", snapshot)
 
     async def call(self, set_id: int, data: bytes) -> bytes:

@@ -1,6 +1,5 @@
 """The local network's EcdsaOperatorTable answers as EigenLayer's ECDSA verifier does, at the vectors' own address."""
 
-import asyncio
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -9,10 +8,10 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from effort import PATIENCE
 from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
 from vectors import load, raw
+from waiting import eventually
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
@@ -58,9 +57,7 @@ class Verifier:
         if to is not None:
             transaction["to"] = to
         tx_hash = await self.anvil.request("eth_sendTransaction", transaction)
-        async with asyncio.timeout(10.0 * PATIENCE):
-            while (receipt := await self.anvil.request("eth_getTransactionReceipt", tx_hash)) is None:
-                await asyncio.sleep(0.002)
+        receipt = await eventually(lambda: self.anvil.request("eth_getTransactionReceipt", tx_hash))
         assert receipt["status"] == "0x1"
         found: dict[str, Any] = receipt
         return found

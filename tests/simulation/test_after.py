@@ -1,13 +1,12 @@
 """Operators work for another workflow's result if there is one, and read it."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
 import pytest
-from effort import PATIENCE
+from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, always
 from hourglass.certificate.digests import definition_hash
@@ -46,14 +45,16 @@ async def double(ctx: Context) -> int:
     return 2 * ctx.result(update)
 
 
+@on_virtual_time
 async def test_each_result_starts_an_execution_that_reads_it() -> None:
     updates = desk.after(oracle, update)
     async with memory_network(desk) as network:
         for price in (4_998, 5_001):
             execution = await network.execute_after(updates, price)
-            assert await network.result(execution, double, PATIENCE * 10) == 2 * price
+            assert await network.result(execution, double) == 2 * price
 
 
+@on_virtual_time
 async def test_a_handler_reads_the_whole_of_a_long_result() -> None:
     book, reader = Workflow("book"), Workflow("reader")
 
@@ -69,16 +70,15 @@ async def test_a_handler_reads_the_whole_of_a_long_result() -> None:
 
     async with memory_network(reader) as network:
         execution = await network.execute_after(reader.after(book, text), LONG)
-        assert await network.result(execution, ends, PATIENCE * 10) == [16_000, 7]
+        assert await network.result(execution, ends) == [16_000, 7]
 
 
 async def refused(network: MemoryNetwork, execution: ExecutionId, reason: str = "event_unseen") -> None:
-    async with asyncio.timeout(PATIENCE * 10):
-        while network.refusals(execution) != [reason] * len(network.operators):
-            await asyncio.sleep(0.05)
+    await eventually(lambda: network.refusals(execution) == [reason] * len(network.operators))
 
 
 @pytest.mark.parametrize("data", [b"", encode_result_log_data(LONG)], ids=["short", "long"])
+@on_virtual_time
 async def test_agents_refuse_an_event_for_a_nonexistent_result(data: bytes) -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
@@ -86,6 +86,7 @@ async def test_agents_refuse_an_event_for_a_nonexistent_result(data: bytes) -> N
         await refused(network, await network.execute(encode_event_payload(told)))
 
 
+@on_virtual_time
 async def test_agents_refuse_a_long_result_with_altered_data_or_emitter() -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
@@ -155,6 +156,7 @@ async def guarded_desk() -> AsyncIterator[tuple[MemoryNetwork, Any]]:
         yield network, follow
 
 
+@on_virtual_time
 async def test_a_version_that_the_upstream_policy_does_not_trust_gets_no_signature() -> None:
     """The creator's key registers another version of the upstream workflow, and starts the schedule itself."""
     stolen = Workflow("oracle")
@@ -166,17 +168,18 @@ async def test_a_version_that_the_upstream_policy_does_not_trust_gets_no_signatu
     async with guarded_desk() as (network, follow):
         honest, is_started = await follow(oracle, 5_000)
         assert is_started
-        assert await network.result(honest, double, PATIENCE * 10) == 10_000
+        assert await network.result(honest, double) == 10_000
         forged, is_started = await follow(stolen, 666)
         assert not is_started
         await refused(network, forged, "start_unauthorized")
 
 
+@on_virtual_time
 async def test_a_guarded_result_that_the_schedules_owner_held_back_gets_no_signature() -> None:
     async with guarded_desk() as (network, follow):
         recent, is_started = await follow(oracle, 5_000, held_s=5 * 60)
         assert is_started
-        assert await network.result(recent, double, PATIENCE * 10) == 10_000
+        assert await network.result(recent, double) == 10_000
         held, is_started = await follow(oracle, 4_000, held_s=16 * 60)
         assert not is_started
         await refused(network, held, "event_too_old")

@@ -5,6 +5,8 @@ import pytest
 from simulation.injected.stage import Stage
 from simulation.keeper_network import keeper
 from simulation.test_replay import replayed, verdicts
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import on_virtual_time
 
 from hourglass.errors import ConfigError
 from hourglass.operations.aggregator_features import check_aggregators
@@ -15,6 +17,7 @@ from hourglass.testing.network import memory_network
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
 
+@on_virtual_time
 async def test_the_test_kit_reads_the_alarm_and_its_execution_replays_exactly() -> None:
     unhealthy: list[int] = []
     workflow = keeper(lambda: unhealthy)
@@ -30,6 +33,7 @@ async def test_the_test_kit_reads_the_alarm_and_its_execution_replays_exactly() 
     assert [set(verdicts(attempt).values()) for attempt in attempts] == [{ReplayVerdict.EXACT}] * 2
 
 
+@on_virtual_time_with_http
 async def test_the_test_kit_ends_an_idle_execution_and_why_explains_the_skip() -> None:
     workflow = keeper(list)
     async with memory_network(workflow) as network:
@@ -45,6 +49,7 @@ def network_with(*urls: str) -> NetworkConfig:
     return NetworkConfig.model_validate({"chain": chain, "aggregators": urls})
 
 
+@on_virtual_time_with_http
 async def test_an_aggregator_that_would_ignore_alarms_prevents_the_registration() -> None:
     definition = keeper().compile()
     async with (
@@ -52,6 +57,7 @@ async def test_an_aggregator_that_would_ignore_alarms_prevents_the_registration(
         serve_mock(lambda: lambda _: httpx.Response(200, json={"open_phases": []})) as old,
         serve_mock(lambda: lambda _: httpx.Response(401)) as private,
     ):
+        await Stage(network).until_up()
         current = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
         assert await check_aggregators(network_with(current), definition) == []
         with pytest.raises(ConfigError, match=old):

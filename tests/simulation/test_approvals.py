@@ -6,6 +6,7 @@ from typing import Any
 
 import aiohttp
 import pytest
+from waiting import TIMEOUT_S, eventually
 
 from aggregator.approvals import MAX_CONTRACT_CHECKS
 from hourglass import Consumer, Context, Workflow, approved_by, contract_approval
@@ -39,6 +40,11 @@ async def pay(ctx: Context) -> int:
     return 7
 
 
+@pytest.fixture(autouse=True)
+def _long_api_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("hourglass.monitoring.status_client.API_TIMEOUT_S", TIMEOUT_S)
+
+
 @pytest.fixture
 async def network() -> AsyncIterator[MemoryNetwork]:
     paid = list[Any]()
@@ -48,8 +54,9 @@ async def network() -> AsyncIterator[MemoryNetwork]:
 
 async def waiting(network: MemoryNetwork) -> ExecutionId:
     execution = await network.execute()
-    while not network.aggregator_nodes or network.status(execution, 0) is not PhaseStatus.CONDITIONAL_WAITING:
-        await asyncio.sleep(0.01)
+    await eventually(
+        lambda: network.aggregator_nodes and network.status(execution, 0) is PhaseStatus.CONDITIONAL_WAITING
+    )
     return execution
 
 
@@ -68,8 +75,7 @@ async def test_status_shows_received_and_missing_approvals(network: MemoryNetwor
         signature = approval(network, execution, secret)
         return await asyncio.to_thread(send_approval, url, execution, 0, signature, "")
 
-    while await send(ALICE):
-        await asyncio.sleep(0.01)  # until the aggregator has read of the execution
+    assert await submit(network, execution, approval(network, execution, ALICE)) == ""
     assert "not from an allowlisted approver" in await send(MALLORY)
     told = await asyncio.to_thread(fetch_approvals, url, execution, "")
     (state,) = approval_states(claims.compile().phases[0], parse_approvals(told, 0))
@@ -122,10 +128,14 @@ async def grant(ctx: Context) -> int:
 
 async def submit(network: MemoryNetwork, execution: ExecutionId, approval: bytes) -> str:
     url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
-    while "is not waiting for an" in (
-        error := await asyncio.to_thread(send_approval, url, execution, 0, approval, "")
-    ):
-        await asyncio.sleep(0.01)  # until the aggregator has read of the execution
+    error = ""
+
+    async def is_execution_known() -> bool:
+        nonlocal error
+        error = await asyncio.to_thread(send_approval, url, execution, 0, approval, "")
+        return "is not waiting for an" not in error
+
+    await eventually(is_execution_known)
     return error
 
 

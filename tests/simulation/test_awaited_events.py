@@ -1,11 +1,9 @@
 """Phases that wait for a contract's event, worked by a whole network: every handler is given the same one."""
 
-import asyncio
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from effort import PATIENCE
+from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, any_of, chain_event
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -22,12 +20,6 @@ PAID = "Paid(uint256)"
 def pay(network: MemoryNetwork, amount: int) -> None:
     """In a new block."""
     network.log(TOKEN, PAID, amount)
-
-
-async def until(happened: Callable[[], bool]) -> None:
-    async with asyncio.timeout(30 * PATIENCE):
-        while not happened():
-            await asyncio.sleep(0.01)
 
 
 def signers(network: MemoryNetwork) -> set[Address]:
@@ -59,9 +51,10 @@ class Forked(MemoryChain):
 
 
 async def refused(network: MemoryNetwork, execution: ExecutionId) -> None:
-    await until(lambda: "condition_unmet" in network.refusals(execution))
+    await eventually(lambda: "condition_unmet" in network.refusals(execution))
 
 
+@on_virtual_time
 async def test_the_handler_sees_the_event_that_its_phase_waited_for() -> None:
     workflow, receipt = receipts()
     async with memory_network(workflow) as network:
@@ -74,6 +67,7 @@ async def test_the_handler_sees_the_event_that_its_phase_waited_for() -> None:
         assert await network.result(execution, receipt) == f"7 in block {block}"
 
 
+@on_virtual_time
 async def test_an_event_is_found_by_any_of_its_arguments() -> None:
     """Also by one that is not indexed, and by a limit that an earlier phase gave."""
     workflow = Workflow("large-payments")
@@ -101,7 +95,7 @@ async def test_an_event_is_found_by_any_of_its_arguments() -> None:
 
     async with memory_network(workflow) as network:
         execution = await network.execute(b"1000")
-        await until(lambda: network.status(execution, large.index) is PhaseStatus.ACTIVE)
+        await eventually(lambda: network.status(execution, large.index) is PhaseStatus.ACTIVE)
         await refused(network, execution)
         for amount in (4, 7, 998, 1_002, 300, 2_000):
             pay(network, amount)
@@ -109,10 +103,11 @@ async def test_an_event_is_found_by_any_of_its_arguments() -> None:
         assert await network.result(execution, large) == 1_002
 
 
+@on_virtual_time
 async def test_an_operator_that_sees_another_event_is_outvoted() -> None:
     workflow, receipt = receipts()
     async with memory_network(workflow) as network:
-        await until(lambda: len(network.agent_nodes) == len(network.operators))
+        await eventually(lambda: len(network.agent_nodes) == len(network.operators))
         forked = network.agent_nodes[network.operators[2]]
         forked.io.reader.chain = Forked(network.ledger)
         execution = await network.execute()
@@ -122,6 +117,7 @@ async def test_an_operator_that_sees_another_event_is_outvoted() -> None:
         assert (await network.result(execution, receipt)).startswith("7 ")
 
 
+@on_virtual_time
 async def test_without_a_quorum_for_one_event_the_next_attempt_waits_for_a_new_one() -> None:
     workflow = Workflow("receipts")
 
@@ -134,17 +130,17 @@ async def test_without_a_quorum_for_one_event_the_next_attempt_waits_for_a_new_o
         return amount
 
     async with memory_network(workflow) as network:
-        await until(lambda: len(network.agent_nodes) == len(network.operators))
+        await eventually(lambda: len(network.agent_nodes) == len(network.operators))
         forked = network.agent_nodes[network.operators[0]]
         forked.io.reader.chain = Forked(network.ledger)  # it alone has 40 % of the stake
         execution = await network.execute()
         await refused(network, execution)
         pay(network, 7)
         pay(network, 8)
-        await until(lambda: signers(network) == set(network.operators))
+        await eventually(lambda: signers(network) == set(network.operators))
         forked.io.reader.chain = network.chain
         network.ledger.advance(61)
-        await until(lambda: network.attempt(execution, 0) == 2)
+        await eventually(lambda: network.attempt(execution, 0) == 2)
         assert network.status(execution, 0) is PhaseStatus.ACTIVE
         pay(network, 9)
         assert await network.result(execution, receipt) == 9

@@ -6,6 +6,8 @@ from itertools import count
 
 import pytest
 from simulation.injected.stage import Stage
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import on_virtual_time
 
 from agent.signer.signer import OperatorKeys
 from hourglass import Context, Workflow, stake_weighted_median
@@ -25,6 +27,7 @@ async def agree(ctx: Context) -> int:
 
 
 @pytest.mark.parametrize(("ecdsa_sets", "signature_bytes"), [(set(), 129), ({1}, 65)], ids=["bn254", "ecdsa"])
+@on_virtual_time
 async def test_operators_without_account_keys_complete_a_coordination_phase(
     ecdsa_sets: set[int], signature_bytes: int
 ) -> None:
@@ -38,6 +41,7 @@ async def test_operators_without_account_keys_complete_a_coordination_phase(
         assert not any(node.io.outdated_peers.warnings() for node in network.agent_nodes.values())
 
 
+@on_virtual_time_with_http
 async def test_why_and_the_cold_agent_name_the_outdated_agent_that_prevents_a_quorum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

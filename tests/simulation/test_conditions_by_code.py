@@ -1,11 +1,10 @@
 """Conditions that a function of the Context gives, worked by a whole network."""
 
-import asyncio
 from typing import Any
 
 import pytest
-from effort import PATIENCE
 from eth_hash.auto import keccak
+from waiting import eventually, on_virtual_time
 
 from hourglass import (
     Condition,
@@ -27,12 +26,11 @@ PAID = "Paid(uint256)"
 
 
 async def refused(network: MemoryNetwork, execution: ExecutionId, reason: str = "condition_unmet") -> None:
-    async with asyncio.timeout(30 * PATIENCE):
-        while reason not in network.refusals(execution):
-            await asyncio.sleep(0.01)
+    await eventually(lambda: reason in network.refusals(execution))
 
 
 @pytest.mark.slow
+@on_virtual_time
 async def test_each_proposal_has_a_deadline_of_its_own() -> None:
     gov = Workflow("governance")
 
@@ -63,6 +61,7 @@ async def test_each_proposal_has_a_deadline_of_its_own() -> None:
         assert await network.result(second, count) == f"counted at {ends + 600}"
 
 
+@on_virtual_time
 async def test_one_workflow_waits_for_any_token_and_an_async_function_may_give_the_condition() -> None:
     tokens = Workflow("any-token")
 
@@ -83,6 +82,7 @@ async def test_one_workflow_waits_for_any_token_and_an_async_function_may_give_t
         assert await network.result(execution, receipt) == mine
 
 
+@on_virtual_time
 async def test_a_watch_a_delivery_and_a_result_serve_such_conditions_as_any_others() -> None:
     desk, bank = Workflow("desk"), Address(b"\xba" * 20)
     acted: list[object] = []
@@ -120,11 +120,9 @@ async def test_a_watch_a_delivery_and_a_result_serve_such_conditions_as_any_othe
 
     async with memory_network(desk, consumers={bank: acted.append}) as network:
         execution = await network.execute()
-        async with asyncio.timeout(30 * PATIENCE):
-            while not all(
-                network.status(execution, one.index) is PhaseStatus.COMPLETED for one in (over, told)
-            ):
-                await asyncio.sleep(0.01)
+        await eventually(
+            lambda: all(network.status(execution, one.index) is PhaseStatus.COMPLETED for one in (over, told))
+        )
         await refused(network, execution)
         network.ledger.advance(6)
         assert await network.result(execution, all_three) == "True True False"
@@ -140,6 +138,7 @@ async def test_a_watch_a_delivery_and_a_result_serve_such_conditions_as_any_othe
         (lambda ctx: result_above(3, 5), "invalid_definition", "add that phase to `after`"),
     ],
 )
+@on_virtual_time
 async def test_what_is_no_condition_is_refused_with_its_reason(when: Any, reason: str, said: str) -> None:
     wrong = Workflow("wrong")
 

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, delivered
 from hourglass.testing.consumers import DeliveredResult
@@ -25,6 +26,7 @@ async def validate(ctx: Context) -> bool:
     return ctx.result(update) > 0
 
 
+@on_virtual_time
 async def test_a_function_acts_on_each_result_once_and_then_the_phase_that_waits_for_it_goes_on() -> None:
     given: list[DeliveredResult] = []
     async with memory_network(ORACLE, aggregators=2, consumers={str(FEED): given.append}) as network:
@@ -35,6 +37,7 @@ async def test_a_function_acts_on_each_result_once_and_then_the_phase_that_waits
     assert [one.certified.payload for one in given] == [b"one", b"three"]
 
 
+@on_virtual_time
 async def test_a_function_that_raises_is_called_again_and_says_why_a_test_waits() -> None:
     given: list[DeliveredResult] = []
     tried, is_closed = asyncio.Event(), True
@@ -48,8 +51,7 @@ async def test_a_function_that_raises_is_called_again_and_says_why_a_test_waits(
     async with memory_network(ORACLE, consumers={FEED: feed}) as network:
         execution = await network.execute(b"seven")
         await tried.wait()
-        while "condition_unmet" not in network.refusals(execution):
-            await asyncio.sleep(0.05)
+        await eventually(lambda: "condition_unmet" in network.refusals(execution))
         with pytest.raises(TimeoutError) as waited:
             await network.delivered(execution, update, timeout_s=0.1)
         assert "The consumer of 'update' failed: ValueError: the market is closed." in str(waited.value)
@@ -59,12 +61,14 @@ async def test_a_function_that_raises_is_called_again_and_says_why_a_test_waits(
     assert [one.value for one in given] == [5]
 
 
+@on_virtual_time
 async def test_a_contract_that_nobody_plays_takes_everything() -> None:
     async with memory_network(ORACLE) as network:
         execution = await network.execute(b"seven")
         assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
 
 
+@on_virtual_time
 async def test_a_test_cannot_play_a_contract_that_gets_nothing_or_one_that_has_to_be_awaited() -> None:
     async def feed(result: DeliveredResult) -> None: ...
 

@@ -1,9 +1,9 @@
 """Operator sets that sign with secp256k1 keys, on the in-memory twins: the same workflows, beside sets on BN254."""
 
-import asyncio
 from dataclasses import replace
 
-from effort import PATIENCE
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Series, Workflow, median
 from hourglass.certificate.certification import verify_certificate_for_curve
@@ -37,6 +37,7 @@ def on_both_curves() -> Workflow:
     return workflow
 
 
+@on_virtual_time
 async def test_one_workflow_runs_on_sets_of_both_curves_and_every_tick_has_a_certificate() -> None:
     workflow = on_both_curves()
     watch, agree, update = workflow.phases
@@ -80,6 +81,7 @@ async def test_one_workflow_runs_on_sets_of_both_curves_and_every_tick_has_a_cer
         assert isinstance(on_bn254, OperatorTable)
 
 
+@on_virtual_time
 async def test_a_minority_that_computes_another_value_is_outvoted() -> None:
     honest, broken = Workflow("w"), Workflow("w")
 
@@ -96,6 +98,7 @@ async def test_a_minority_that_computes_another_value_is_outvoted() -> None:
         assert await network.result(execution, answer) == 42
 
 
+@on_virtual_time_with_http
 async def test_too_little_stake_is_no_quorum_on_this_curve_either() -> None:
     honest, broken = Workflow("w"), Workflow("w")
 
@@ -109,11 +112,9 @@ async def test_too_little_stake_is_no_quorum_on_this_curve_either() -> None:
 
     async with memory_network(honest, ecdsa_sets={1}, others={0: broken}) as network:
         execution = await network.execute()
-        async with asyncio.timeout(20 * PATIENCE):
-            while "handler_failed" not in network.refusals(execution) or not await _have_signed(
-                network, execution, 600
-            ):
-                await asyncio.sleep(0.02)
+        await eventually(
+            lambda: "handler_failed" in network.refusals(execution) and _have_signed(network, execution, 600)
+        )
         assert network.status(execution, 0) is PhaseStatus.ACTIVE
         network.ledger.advance(31)
         await network.ended(execution)
@@ -125,6 +126,7 @@ async def _have_signed(network: MemoryNetwork, execution: ExecutionId, stake: in
     return any(one["signed_weights"] == [str(stake)] for one in known.get("digests", ()))
 
 
+@on_virtual_time
 async def test_an_aggregator_that_restarts_asks_the_journals_again() -> None:
     workflow = on_both_curves()
     async with memory_network(workflow, ecdsa_sets={1}, aggregators=2) as network:

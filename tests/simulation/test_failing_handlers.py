@@ -4,6 +4,7 @@ from collections import Counter
 from typing import Any
 
 import pytest
+from waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.errors import HandlerError
@@ -17,6 +18,7 @@ NEVER_S = 1e6
 
 
 @pytest.mark.parametrize(("payload", "cause"), [(b"raise", KeyError), (b"float", HandlerError)])
+@on_virtual_time
 async def test_wait_ends_with_the_handlers_exception(payload: bytes, cause: type[Exception]) -> None:
     workflow = Workflow("failing")
 
@@ -38,6 +40,7 @@ async def test_wait_ends_with_the_handlers_exception(payload: bytes, cause: type
         assert (await network.ended(execution)).status is ExecutionStatus.FAILED
 
 
+@on_virtual_time
 async def test_wait_survives_a_minority_a_transient_failure_and_an_unrelated_phase() -> None:
     workflow, calls = Workflow("recovering"), Counter[bytes]()
 
@@ -57,6 +60,7 @@ async def test_wait_survives_a_minority_a_transient_failure_and_an_unrelated_pha
         assert await network.completed(await network.execute(), flaky) == 7
 
 
+@on_virtual_time
 async def test_wait_for_a_tick_or_a_task_ends_with_the_handlers_exception() -> None:
     workflow = Workflow("failing")
 

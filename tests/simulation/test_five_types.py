@@ -1,11 +1,12 @@
 """All five types of phases on the in-memory twins, with the chain's clock moved by hand: an hour takes seconds."""
 
 import asyncio
-from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
-from effort import PATIENCE
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import eventually, on_virtual_time
 
 from hourglass import (
     Context,
@@ -65,14 +66,6 @@ def oracle(threshold: int = 5_000) -> Workflow:
     return workflow
 
 
-async def until(
-    network: MemoryNetwork, condition: Callable[[], Any], what: str, timeout_s: float = 20.0
-) -> None:
-    async with asyncio.timeout(timeout_s):
-        while not condition():
-            await asyncio.sleep(0.01)
-
-
 async def pass_hour(network: MemoryNetwork, execution: ExecutionId, ticks: int = UPDATES) -> None:
     """Let each tick be certified, then move the chain's clock to the next one."""
     for tick in range(1, ticks + 1):
@@ -81,6 +74,7 @@ async def pass_hour(network: MemoryNetwork, execution: ExecutionId, ticks: int =
             network.ledger.advance(INTERVAL_S)
 
 
+@on_virtual_time
 async def test_the_price_oracle_runs_as_it_is_written() -> None:
     workflow = oracle()
     monitor, deviation, update, report, summary = workflow.phases
@@ -96,19 +90,19 @@ async def test_the_price_oracle_runs_as_it_is_written() -> None:
         assert 5_014 <= await network.result(execution, deviation) <= 5_016
 
 
+@on_virtual_time
 async def test_a_condition_that_never_holds_times_the_execution_out() -> None:
     workflow = oracle(threshold=10_000)
     async with memory_network(workflow) as network:
         execution = await network.execute()
         await pass_hour(network, execution)
-        await until(
-            network, lambda: network.status(execution, 2) is PhaseStatus.ACTIVE, "the condition waits"
-        )
+        await eventually(lambda: network.status(execution, 2) is PhaseStatus.ACTIVE, "the condition waits")
         network.ledger.advance(301)
         assert (await network.ended(execution)).status is ExecutionStatus.FAILED
         assert network.status(execution, 2) is PhaseStatus.TIMED_OUT
 
 
+@on_virtual_time
 async def test_operators_may_end_a_series_early_with_the_tick_at_which_they_agree_to() -> None:
     workflow = Workflow("watch")
     minority: set[Address] = set()
@@ -132,6 +126,7 @@ async def test_operators_may_end_a_series_early_with_the_tick_at_which_they_agre
         assert dict(series.values) == {1: 101, 2: 102, 3: 103}
 
 
+@on_virtual_time
 async def test_a_tick_without_a_quorum_is_in_the_series_as_missed() -> None:
     workflow = Workflow("gaps")
 
@@ -156,6 +151,7 @@ async def test_a_tick_without_a_quorum_is_in_the_series_as_missed() -> None:
         assert list(series.values.values()) == [1, 3, 4]
 
 
+@on_virtual_time
 async def test_series_resumes_at_the_right_tick_after_aggregator_loses_its_state() -> None:
     workflow = oracle()
     async with memory_network(workflow, aggregators=2) as network:
@@ -174,6 +170,7 @@ async def test_series_resumes_at_the_right_tick_after_aggregator_loses_its_state
 
 
 @pytest.mark.parametrize("text", ["", "long" * 2_000])
+@on_virtual_time
 async def test_a_result_that_is_empty_or_stands_on_chain_by_its_hash_is_read_all_the_same(text: str) -> None:
     workflow = Workflow("letters")
 
@@ -185,6 +182,7 @@ async def test_a_result_that_is_empty_or_stands_on_chain_by_its_hash_is_read_all
         assert await network.result(await network.execute(), letter) == text
 
 
+@on_virtual_time
 async def test_a_phase_whose_condition_is_never_met_may_be_left_out() -> None:
     workflow = Workflow("optional")
 
@@ -208,6 +206,7 @@ async def test_a_phase_whose_condition_is_never_met_may_be_left_out() -> None:
         assert network.status(execution, 0) is PhaseStatus.SKIPPED
 
 
+@on_virtual_time
 async def test_a_certified_alarm_is_acted_on_or_has_failed_and_a_false_one_is_over_at_once() -> None:
     workflow = Workflow("alarm")
 
@@ -227,11 +226,12 @@ async def test_a_certified_alarm_is_acted_on_or_has_failed_and_a_false_one_is_ov
         assert (await network.ended(calm)).status is ExecutionStatus.COMPLETED
         assert network.status(calm, 1) is PhaseStatus.SKIPPED
         attack = await network.execute(b"attack")
-        await until(network, lambda: network.status(attack, 1) is PhaseStatus.ACTIVE, "the alarm")
+        await eventually(lambda: network.status(attack, 1) is PhaseStatus.ACTIVE, "the alarm")
         network.ledger.advance(11)
         assert (await network.ended(attack)).status is ExecutionStatus.FAILED
 
 
+@on_virtual_time
 async def test_a_phase_is_tried_again_and_then_its_fallback_stands_in() -> None:
     workflow = Workflow("fallback")
 
@@ -250,12 +250,13 @@ async def test_a_phase_is_tried_again_and_then_its_fallback_stands_in() -> None:
     async with memory_network(workflow) as network:
         execution = await network.execute()
         network.ledger.advance(31)
-        await until(network, lambda: network.attempt(execution, 0) == 2, "the second attempt")
+        await eventually(lambda: network.attempt(execution, 0) == 2, "the second attempt")
         network.ledger.advance(31)
         assert await network.result(execution, double) == 14
         assert network.status(execution, 0) is PhaseStatus.TIMED_OUT
 
 
+@on_virtual_time
 async def test_a_workflow_may_go_on_without_a_phase_that_failed() -> None:
     workflow = Workflow("go-on")
 
@@ -272,11 +273,12 @@ async def test_a_workflow_may_go_on_without_a_phase_that_failed() -> None:
     )
     async with memory_network(workflow) as network:
         execution = await network.execute()
-        await until(network, lambda: network.status(execution, 1) is PhaseStatus.COMPLETED, "the solid phase")
+        await eventually(lambda: network.status(execution, 1) is PhaseStatus.COMPLETED, "the solid phase")
         network.ledger.advance(31)
         assert await network.result(execution, best) == 5
 
 
+@on_virtual_time
 async def test_a_source_opens_a_gate_and_its_data_reaches_the_handler() -> None:
     workflow = Workflow("gate")
 
@@ -294,6 +296,7 @@ async def test_a_source_opens_a_gate_and_its_data_reaches_the_handler() -> None:
 
 
 @pytest.mark.parametrize("watched", [4_999, 5_001])
+@on_virtual_time
 async def test_operators_watch_a_value_of_their_own(watched: int) -> None:
     workflow = Workflow("watched")
 
@@ -309,14 +312,14 @@ async def test_operators_watch_a_value_of_their_own(watched: int) -> None:
         if watched > 5_000:
             assert await network.result(execution, act) == "acted"
         else:
-            await until(
-                network,
+            await eventually(
                 lambda: network.refusals(execution).count("condition_unmet") >= 5,
                 "every operator says that it does not hold",
             )
             assert network.status(execution, 0) is PhaseStatus.ACTIVE
 
 
+@on_virtual_time
 async def test_a_condition_is_looked_at_as_often_as_its_author_says() -> None:
     workflow, looks = Workflow("watched often"), 0
 
@@ -337,6 +340,7 @@ async def test_a_condition_is_looked_at_as_often_as_its_author_says() -> None:
         assert await network.result(execution, act, timeout_s=14) == "acted"
 
 
+@on_virtual_time
 async def test_a_cancelled_execution_is_worked_no_more() -> None:
     workflow = oracle()
     async with memory_network(workflow) as network:
@@ -346,6 +350,7 @@ async def test_a_cancelled_execution_is_worked_no_more() -> None:
         assert (await network.ended(execution)).status is ExecutionStatus.CANCELLED
 
 
+@on_virtual_time
 async def test_one_workflow_coordinates_operators_of_two_avss() -> None:
     workflow, other = Workflow("two"), Address(b"\x0c" * 20)
 
@@ -371,6 +376,7 @@ async def settled_ticks(network: MemoryNetwork, execution: ExecutionId) -> list[
 
 
 @pytest.mark.parametrize("seed", range(3))
+@on_virtual_time_with_http
 async def test_a_lossy_bus_costs_a_series_no_tick(seed: int) -> None:
     workflow = oracle()
     faults = Faults(drop=0.2, duplicate=0.2, delay=0.3, max_delay_s=0.1)
@@ -378,9 +384,11 @@ async def test_a_lossy_bus_costs_a_series_no_tick(seed: int) -> None:
         execution = await network.execute()
         for tick in range(1, UPDATES + 1):
             # Asked of the aggregator itself: what it publishes may be lost.
-            async with asyncio.timeout(20 * PATIENCE):
-                while not any(one["tick"] == tick for one in await settled_ticks(network, execution)):
-                    await asyncio.sleep(0.02)
+            await eventually(partial(is_settled, network, execution, tick))
             network.ledger.advance(INTERVAL_S if tick < UPDATES else 1)
         series: Series[int] = await network.result(execution, workflow.phases[0])
         assert series.missed == ()
+
+
+async def is_settled(network: MemoryNetwork, execution: ExecutionId, tick: int) -> bool:
+    return any(entry["tick"] == tick for entry in await settled_ticks(network, execution))

@@ -4,13 +4,16 @@ import asyncio
 import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import aiohttp
 import pytest
-from effort import PATIENCE
+from closed_port import CLOSED_PORT
 from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
+from simulation.injected.stage import is_ready
+from waiting import TIMEOUT_S, eventually
 
 from agent.metrics import METRICS as AGENT_METRICS
 from agent.node import AgentNode
@@ -73,9 +76,7 @@ async def answer(ctx: Context) -> int:
 async def network() -> AsyncIterator[MemoryNetwork]:
     GATE.begun, GATE.may_end = asyncio.Event(), asyncio.Event()
     async with memory_network(WORKFLOW) as made:
-        async with asyncio.timeout(10 * PATIENCE):
-            while len(made.agent_nodes) < len(made.operators) or not made.aggregator_nodes:
-                await asyncio.sleep(0.01)
+        await eventually(lambda: len(made.agent_nodes) >= len(made.operators) and made.aggregator_nodes)
         yield made
 
 
@@ -108,9 +109,7 @@ async def probe(port: int | None, path: str = "") -> tuple[int | None, str]:
 async def test_nodes_at_work_are_alive_and_ready(network: MemoryNetwork) -> None:
     for port in ports(network):
         assert (await ask(port, "/livez"))[0] == 200
-        async with asyncio.timeout(10 * PATIENCE):
-            while (await ask(port, "/readyz"))[0] != 200:
-                await asyncio.sleep(0.01)
+        await eventually(partial(is_ready, port), "a ready node")
         assert await probe(port) == (0, "")
         status, told = await ask(port, "/status")
         assert status == 200
@@ -148,9 +147,7 @@ async def test_what_a_phase_was_is_counted(network: MemoryNetwork) -> None:
     GATE.may_end.set()
     await network.result(await network.execute(), answer)
     agent, aggregator = ports(network)
-    async with asyncio.timeout(10 * PATIENCE):
-        while not await value(aggregator, "hourglass_aggregator_phases_total", outcome="decided"):
-            await asyncio.sleep(0.01)
+    await eventually(lambda: value(aggregator, "hourglass_aggregator_phases_total", outcome="decided"))
     assert await value(aggregator, "hourglass_aggregator_phase_step_seconds_count", step="mined") == 1
     assert await value(aggregator, "hourglass_aggregator_messages_total", kind="attestation") >= 5
     assert (
@@ -177,12 +174,7 @@ async def test_who_signs_is_told_once_there_are_enough_phases_to_judge_by(networ
             sample.name for one in await families(aggregator) for sample in one.samples
         }
         await network.result(await network.execute(), answer)
-    async with asyncio.timeout(10 * PATIENCE):
-        while (
-            await value(aggregator, "hourglass_aggregator_phases_total", outcome="decided")
-            < MIN_PHASE_SAMPLES
-        ):
-            await asyncio.sleep(0.01)
+    await eventually(lambda: has_enough_phases(aggregator, "decided"))
     assert {await value(aggregator, PARTICIPATION, operator=str(who)) for who in network.operators} == {1}
 
 
@@ -192,22 +184,16 @@ async def test_who_is_silent_is_seen_also_where_nothing_is_decided_without_it(ne
     executions = [await network.execute() for _ in range(MIN_PHASE_SAMPLES)]
     _, aggregator = ports(network)
 
-    async with asyncio.timeout(20 * PATIENCE):
-        for execution in executions:
-            while (
-                sum(bool(one["signed"]) for one in (await network.known(execution, 0)).get("operators", ()))
-                < 4
-            ):
-                await asyncio.sleep(0.01)
-        network.ledger.advance(31)
-        while not await value(aggregator, "hourglass_aggregator_phases_at_risk"):
-            await asyncio.sleep(0.05)
-        network.ledger.advance(60)
-        while (
-            await value(aggregator, "hourglass_aggregator_phases_total", outcome="undecided")
-            < MIN_PHASE_SAMPLES
-        ):
-            await asyncio.sleep(0.05)
+    async def have_four_signed(execution: ExecutionId) -> bool:
+        operators = (await network.known(execution, 0)).get("operators", ())
+        return sum(bool(operator["signed"]) for operator in operators) >= 4
+
+    for execution in executions:
+        await eventually(partial(have_four_signed, execution))
+    network.ledger.advance(31)
+    await eventually(lambda: value(aggregator, "hourglass_aggregator_phases_at_risk"))
+    network.ledger.advance(60)
+    await eventually(lambda: has_enough_phases(aggregator, "undecided"))
     shares = [await value(aggregator, PARTICIPATION, operator=str(who)) for who in network.operators]
     assert shares == [1, 1, 1, 1, 0]
 
@@ -222,9 +208,7 @@ async def test_a_phase_is_at_risk_as_soon_as_somebody_it_needs_takes_longer_than
     assert await value(aggregator, "hourglass_aggregator_phases_at_risk") == 0
     GATE.may_end.clear()
     await network.execute()
-    async with asyncio.timeout(20 * PATIENCE):
-        while not await value(aggregator, "hourglass_aggregator_phases_at_risk"):
-            await asyncio.sleep(0.05)
+    await eventually(lambda: value(aggregator, "hourglass_aggregator_phases_at_risk"))
 
 
 async def test_a_node_that_has_lost_a_main_task_has_to_be_started_again(network: MemoryNetwork) -> None:
@@ -245,6 +229,10 @@ async def value(port: int | None, name: str, **labels: str) -> float:
     return samples[name, *sorted(labels.items())]
 
 
+async def has_enough_phases(port: int | None, outcome: str) -> bool:
+    return await value(port, "hourglass_aggregator_phases_total", outcome=outcome) >= MIN_PHASE_SAMPLES
+
+
 async def families(port: int | None) -> list[Metric]:
     """All that a node exports."""
     async with aiohttp.ClientSession() as session, session.get(f"http://127.0.0.1:{port}/metrics") as told:
@@ -252,7 +240,7 @@ async def families(port: int | None) -> list[Metric]:
 
 
 async def test_who_is_not_there_is_not_well() -> None:
-    code, said = await probe(1)
+    code, said = await probe(CLOSED_PORT)
     assert code == 1
     assert "is not responding" in said
 
@@ -264,22 +252,18 @@ async def test_an_agent_told_to_stop_takes_nothing_new_and_signs_and_publishes_w
     await GATE.begun.wait()
     # The threshold is all stake: without any one of them there is no result.
     leaving, node = network.agents[0], network.agent_nodes[network.operators[0]]
-    async with asyncio.timeout(10 * PATIENCE):
-        while not node.in_flight:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: node.in_flight)
     node.stopping.set()
     status, told = await ask(node.port, "/readyz")
     assert status == 503
     assert told["checks"]["work"]["reason"] == "stopping"
     assert (await ask(node.port, "/livez"))[0] == 200
     later = await network.execute()
-    async with asyncio.timeout(10 * PATIENCE):
-        while not _knows(network.agent_nodes[network.operators[1]], later):
-            await asyncio.sleep(0.01)
+    await eventually(lambda: _knows(network.agent_nodes[network.operators[1]], later))
     assert not _knows(node, later)
     assert not leaving.done()
     GATE.may_end.set()
-    await asyncio.wait_for(leaving, 10)
+    await asyncio.wait_for(leaving, TIMEOUT_S)
     assert await network.result(execution, answer) == 42
     assert node.in_flight == 0
 
@@ -290,16 +274,16 @@ async def test_an_aggregator_told_to_stop_sees_its_transaction_through(network: 
     account = node.edges.account.address
     network.ledger.auto_mine = False
     GATE.may_end.set()
-    async with asyncio.timeout(10 * PATIENCE):
-        while await network.chain.next_nonce(account) == await network.chain.mined_nonce(account):
-            await asyncio.sleep(0.01)
+
+    async def has_pending_transaction() -> bool:
+        return await network.chain.next_nonce(account) != await network.chain.mined_nonce(account)
+
+    await eventually(has_pending_transaction)
     node.stopping.set()
-    async with asyncio.timeout(10 * PATIENCE):
-        while node.main_tasks:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: not node.main_tasks)
     assert not leaving.done()
     network.ledger.mine()
-    await asyncio.wait_for(leaving, 10)
+    await asyncio.wait_for(leaving, TIMEOUT_S)
     assert await network.result(execution, answer) == 42
 
 
@@ -309,7 +293,7 @@ async def test_an_aggregator_told_to_stop_leaves_what_it_has_not_sent_to_another
     execution = await network.execute()
     await GATE.begun.wait()
     network.aggregator_nodes[0].stopping.set()
-    await asyncio.wait_for(network.aggregators[0], 10)
+    await asyncio.wait_for(network.aggregators[0], TIMEOUT_S)
     await network.restart_aggregators()
     GATE.may_end.set()
     assert await network.result(execution, answer) == 42

@@ -4,7 +4,8 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from effort import PATIENCE
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.certificate.slots import ObservationSlot
@@ -50,6 +51,7 @@ async def pass_ticks(network: MemoryNetwork, execution: ExecutionId, ticks: int)
             network.ledger.advance(INTERVAL_S)
 
 
+@on_virtual_time
 async def test_a_series_ends_in_time_where_the_execution_s_deadline_comes_before_its_last_ticks() -> None:
     workflow = monitor(updates=12, execution_timeout_s=250)
     async with memory_network(workflow) as network:
@@ -60,6 +62,7 @@ async def test_a_series_ends_in_time_where_the_execution_s_deadline_comes_before
 
 
 @pytest.mark.parametrize("down", [0, 1])
+@on_virtual_time
 async def test_a_series_is_signed_when_either_aggregator_is_lost_as_soon_as_it_is_over(down: int) -> None:
     workflow = monitor(updates=3)
     async with memory_network(workflow, aggregators=2) as network:
@@ -79,6 +82,7 @@ async def test_a_series_is_signed_when_either_aggregator_is_lost_as_soon_as_it_i
         assert view.status is ExecutionStatus.COMPLETED
 
 
+@on_virtual_time_with_http
 async def test_nonsense_from_a_bus_that_anybody_may_speak_on_stops_nobody() -> None:
     workflow = monitor(updates=3)
     async with memory_network(workflow, aggregators=1) as network:
@@ -95,12 +99,11 @@ async def test_nonsense_from_a_bus_that_anybody_may_speak_on_stops_nobody() -> N
 
 
 async def really_certified(network: MemoryNetwork, execution: ExecutionId, tick: int) -> None:
-    async with asyncio.timeout(20 * PATIENCE):
-        while True:
-            known = (await network.known(execution, 0)).get("ticks", {}).get("known", [])
-            if any(one["tick"] == tick and not one["missed"] for one in known):
-                return
-            await asyncio.sleep(0.02)
+    async def is_certified() -> bool:
+        known = (await network.known(execution, 0)).get("ticks", {}).get("known", [])
+        return any(one["tick"] == tick and not one["missed"] for one in known)
+
+    await eventually(is_certified)
 
 
 async def speak_nonsense(network: MemoryNetwork, execution: ExecutionId) -> None:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from simulation.test_five_types import until
 from simulation.test_replay import running
+from waiting import eventually, on_virtual_time
 
 from aggregator.attempt.tree_recovery import TreeRecovery
 from aggregator.streams import Streams
@@ -43,6 +43,7 @@ def perps(values: dict[str, object], **options: int) -> Workflow:
     return workflow
 
 
+@on_virtual_time
 async def test_bad_values_and_a_byzantine_operator_affect_no_other_key() -> None:
     workflow = perps({"BTC": 100, "ETH": 10, "broken": 1.5})
     others = {1: perps({"BTC": 10**18, "invented": 1}), 4: perps({"BTC": 101, "ETH": 10, "SOL": 3})}
@@ -63,12 +64,12 @@ async def test_bad_values_and_a_byzantine_operator_affect_no_other_key() -> None
     assert [result.verdict for result in results] == [ReplayVerdict.EXACT] * 3
 
 
+@on_virtual_time
 async def test_more_keys_than_declared_are_refused() -> None:
     async with memory_network(perps({"a": 1, "b": 2}, max_keys=2)) as network:
         await network.execute()
         responses = network.hub.streams["RESPONSES"]
-        await until(
-            network,
+        await eventually(
             lambda: any(b"`max_keys` is 2" in message.data for message in responses.messages),
             "an operator has refused",
         )

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.certificate.certificates import Certificate
@@ -45,6 +46,7 @@ def by_gas_price(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(memory_nodes.FAST_TIMING_CONFIG, "turn_s", 80.0)
 
 
+@on_virtual_time
 async def test_where_gas_is_dear_a_late_signature_is_in_the_certificate() -> None:
     late, may_answer = list[Address](), asyncio.Event()
     async with memory_network(workflow_with_one_late(late, may_answer)) as made:
@@ -56,6 +58,7 @@ async def test_where_gas_is_dear_a_late_signature_is_in_the_certificate() -> Non
         assert missing_in_certificate(made) == 0
 
 
+@on_virtual_time
 async def test_where_gas_is_cheap_nobody_waits_for_a_late_signature(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(memory, "PRIORITY_FEE_WEI", GWEI // 1_000)
     late, may_answer = list[Address](), asyncio.Event()

@@ -1,6 +1,7 @@
 """A result of which the contract keeps only the hash is shown all the same."""
 
 from eth_hash.auto import keccak
+from waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.cli.workflow.executing import last_result
@@ -19,6 +20,7 @@ async def longest(ctx: Context) -> bytes:
     return LONG
 
 
+@on_virtual_time
 async def test_status_and_execute_show_the_bytes_that_only_the_event_has() -> None:
     async with memory_network(workflow, weights=(1, 1)) as network:
         execution = await network.execute()
@@ -30,6 +32,7 @@ async def test_status_and_execute_show_the_bytes_that_only_the_event_has() -> No
         assert row["result"] == "0x" + LONG.hex()
 
 
+@on_virtual_time
 async def test_a_network_in_memory_stores_only_hashes_where_the_author_asks_for_it() -> None:
     hashed = Workflow("hashed")
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, cast
 
 import pytest
-from effort import PATIENCE
+from waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from aggregator import leader_rotation as turns
 from aggregator.attempt.session import PhaseSession
@@ -75,6 +75,7 @@ async def total_wrongly(ctx: Context) -> int:
     return -1
 
 
+@on_virtual_time
 async def test_phases_side_by_side_and_one_that_waits_for_both() -> None:
     async with memory_network(HONEST) as network:
         execution = await network.execute(b"seven")
@@ -100,13 +101,14 @@ async def completes_without_the_start_of(phase: Phase[int], monkeypatch: pytest.
     monkeypatch.setattr(MemoryChain, "events_in_block", some_events)
     async with memory_network(HONEST) as network:
         execution = await network.execute(b"seven")
-        async with asyncio.timeout(20 * PATIENCE):
+        async with asyncio.timeout(TIMEOUT_S):
             while network.status(execution, total.index) is not PhaseStatus.COMPLETED:
                 await asyncio.sleep(0.1)
                 network.ledger.mine()
     assert left_out
 
 
+@on_virtual_time
 async def test_events_omitted_by_an_endpoint_are_reread_when_contract_state_disagrees(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -117,6 +119,7 @@ async def test_events_omitted_by_an_endpoint_are_reread_when_contract_state_disa
     await completes_without_the_start_of(total, monkeypatch)
 
 
+@on_virtual_time
 async def test_execution_whose_start_event_is_omitted_completes_some_blocks_later(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -125,6 +128,7 @@ async def test_execution_whose_start_event_is_omitted_completes_some_blocks_late
 
 
 @pytest.mark.parametrize("seed", range(6))
+@on_virtual_time
 async def test_executions_complete_despite_dropped_duplicated_and_delayed_messages(seed: int) -> None:
     faults = Faults(drop=0.3, duplicate=0.2, delay=0.3, max_delay_s=0.3)
     async with memory_network(HONEST, faults=faults, seed=seed) as network:
@@ -133,6 +137,7 @@ async def test_executions_complete_despite_dropped_duplicated_and_delayed_messag
             assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
 
 
+@on_virtual_time
 async def test_the_largest_minority_of_liars_changes_nothing() -> None:
     async with memory_network(HONEST, others={1: LYING, 4: LYING}) as network:
         execution = await network.execute(b"seven")
@@ -140,6 +145,7 @@ async def test_the_largest_minority_of_liars_changes_nothing() -> None:
         assert await network.result(execution, length) == 5
 
 
+@on_virtual_time
 async def test_with_two_aggregators_either_may_be_lost() -> None:
     for lost in range(2):
         async with memory_network(HONEST, aggregators=2) as network:
@@ -148,6 +154,7 @@ async def test_with_two_aggregators_either_may_be_lost() -> None:
             assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
 
 
+@on_virtual_time
 async def test_two_aggregators_complete_every_phase_once() -> None:
     async with memory_network(HONEST, aggregators=2) as network:
         executions = [await network.execute(b"%d" % number) for number in range(5)]
@@ -155,6 +162,7 @@ async def test_two_aggregators_complete_every_phase_once() -> None:
             assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
 
 
+@on_virtual_time
 async def test_a_wiped_bus_costs_time_only() -> None:
     async with memory_network(HONEST) as network:
         execution = await network.execute(b"seven")
@@ -162,6 +170,7 @@ async def test_a_wiped_bus_costs_time_only() -> None:
         assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
 
 
+@on_virtual_time
 async def test_a_reorg_that_takes_the_execution_back_is_followed_and_a_new_one_completes() -> None:
     async with memory_network(HONEST) as network:
         execution = await network.execute(b"lost")
@@ -174,6 +183,7 @@ async def test_a_reorg_that_takes_the_execution_back_is_followed_and_a_new_one_c
         assert int.from_bytes(view.result, "big") == 5
 
 
+@on_virtual_time
 async def test_too_little_stake_ends_in_a_timeout_that_nobody_has_to_ask_for() -> None:
     async with memory_network(HONEST) as network:
         network.agents[0].cancel()
@@ -182,6 +192,7 @@ async def test_too_little_stake_ends_in_a_timeout_that_nobody_has_to_ask_for() -
         assert (await network.ended(execution)).status is ExecutionStatus.FAILED
 
 
+@on_virtual_time
 async def test_a_false_time_that_an_endpoint_told_once_costs_no_phase(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -199,8 +210,7 @@ async def test_a_false_time_that_an_endpoint_told_once_costs_no_phase(
 
     async with memory_network(slow) as network:
         execution = await network.execute()
-        while len(network.agent_nodes) < len(network.operators):
-            await asyncio.sleep(0.01)
+        await eventually(lambda: len(network.agent_nodes) >= len(network.operators))
         monkeypatch.setattr(MemoryChain, "head", head)
         network.ledger.advance(1)
         await asyncio.sleep(0.5)
@@ -212,6 +222,7 @@ async def test_a_false_time_that_an_endpoint_told_once_costs_no_phase(
         assert await network.result(execution, wait) == 1
 
 
+@on_virtual_time
 async def test_a_phase_whose_operator_table_nobody_can_read_is_ended_by_one_aggregator_after_its_deadline(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -236,6 +247,7 @@ async def test_a_phase_whose_operator_table_nobody_can_read_is_ended_by_one_aggr
         assert {len(who) for who in tried.values()} == {1}, "who comes next steps in a turn later"
 
 
+@on_virtual_time
 async def test_a_phase_that_a_reorg_starts_at_another_time_is_worked_by_that_time() -> None:
     """Its deadline is the execution's own, so of what the contract says about its start nothing else differs."""
     first_may, second_may = asyncio.Event(), asyncio.Event()
@@ -258,9 +270,9 @@ async def test_a_phase_that_a_reorg_starts_at_another_time_is_worked_by_that_tim
 
         async def begins() -> tuple[ChainTime, ChainTime]:
             """When the second phase does by the chain, and by its session."""
-            async with asyncio.timeout(5.0):
-                while not (found := [one for one in begun() if one.terms.slot.phase_index == 1]):
-                    await asyncio.sleep(0.01)
+            found = await eventually(
+                lambda: [one for one in begun() if one.terms.slot.phase_index == 1], timeout_s=5.0
+            )
             view = await network.chain.phase(execution, PhaseIndex(1))
             assert view is not None
             return view.started_at, found[0].terms.started_at
@@ -278,6 +290,7 @@ async def test_a_phase_that_a_reorg_starts_at_another_time_is_worked_by_that_tim
         assert await network.result(execution, second) == 2
 
 
+@on_virtual_time
 async def test_an_aggregator_that_is_listed_in_another_s_place_takes_up_what_is_open(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -291,8 +304,7 @@ async def test_an_aggregator_that_is_listed_in_another_s_place_takes_up_what_is_
         return 1
 
     async with memory_network(workflow, aggregators=2) as network:
-        while len(network.aggregator_nodes) < 2:
-            await asyncio.sleep(0.01)
+        await eventually(lambda: len(network.aggregator_nodes) >= 2)
         lost, heir = network.aggregator_nodes
         listed = [lost.edges.account.address]
 
@@ -307,13 +319,13 @@ async def test_an_aggregator_that_is_listed_in_another_s_place_takes_up_what_is_
         monkeypatch.setattr(MemoryChain, "aggregators", aggregators)
         monkeypatch.setattr(MemoryChain, "phase", phase)
         execution = await network.execute()
-        while not (lost.phases.drivers and heir.phases.drivers):
-            await asyncio.sleep(0.01)
+        await eventually(lambda: lost.phases.drivers and heir.phases.drivers)
         listed[:] = [heir.edges.account.address]
         may.set()
         assert await network.result(execution, observe) == 1
 
 
+@on_virtual_time
 async def test_a_test_that_waits_in_vain_is_told_where_the_execution_stands_and_why() -> None:
     failing, common = Workflow("failing"), cast("Any", SET)
 
@@ -348,6 +360,7 @@ async def test_a_test_that_waits_in_vain_is_told_where_the_execution_stands_and_
         ({"others": {2: LYING}}, "contains operator 2, but operators are numbered 0 to 1"),
     ],
 )
+@on_virtual_time
 async def test_a_test_cannot_name_operators_that_there_are_not(named: Any, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         async with memory_network(HONEST, weights=(1, 1), **named):

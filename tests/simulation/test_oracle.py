@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from simulation.seeds import last_good_first
 
 from agent.causes import CauseChecks
 from agent.checks import ChainSnapshot
@@ -122,7 +123,8 @@ def test_agents_that_skip_their_cause_and_clock_checks_are_caught(monkeypatch: p
     }
     monkeypatch.setattr(aggregator, "REPEAT_ATTACK_PROBABILITY", 30.0)
     monkeypatch.setattr(aggregator, "ATTACK_INTERVAL_RANGE_S", (0.2, 2.0))
-    for seed in (seed for seed in range(0, 80, 4) if choose_byzantine_aggregators(WORKLOADS, seed)):
+    seeds = (seed for seed in range(0, 80, 4) if choose_byzantine_aggregators(WORKLOADS, seed))
+    for seed in last_good_first(seeds, 4):
         violations = "\n".join(simulate(WORKLOADS, seed).violations)
         missing = {rule for rule in missing if rule not in violations}
         if not missing:

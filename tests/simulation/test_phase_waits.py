@@ -1,8 +1,7 @@
 """The test kit waits for single phases, and shows why a mock consumer failed."""
 
-import asyncio
-
 import pytest
+from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, delivered, result_above
 from hourglass.testing.consumers import DeliveredResult
@@ -39,6 +38,7 @@ def closed_market(result: DeliveredResult) -> None:
     raise KeyError(f"no market {result.value}")
 
 
+@on_virtual_time
 async def test_waits_for_results_and_statuses_while_the_execution_runs() -> None:
     async with memory_network(desk, [1] * 3, consumers={FEED: closed_market}) as network:
         execution = await network.execute(b"four")
@@ -57,12 +57,12 @@ async def test_waits_for_results_and_statuses_while_the_execution_runs() -> None
         await network.reached(execution, confirm, "TIMED_OUT", timeout_s=5)
 
 
+@on_virtual_time
 async def test_failed_assertion_shows_the_consumer_traceback(caplog: pytest.LogCaptureFixture) -> None:
     async def authors_test() -> None:
         async with memory_network(desk, [1] * 3, consumers={FEED: closed_market}) as network:
             await network.completed(await network.execute(b"four"), size)
-            while not network.consumer_errors:
-                await asyncio.sleep(0.01)
+            await eventually(lambda: network.consumer_errors)
             raise AssertionError("the market has no outcome")
 
     with pytest.raises(AssertionError) as failure:

@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from effort import PATIENCE
+from waiting import eventually, on_virtual_time
 
 from hourglass import ChainReadError, Context, ContractError, Workflow, always, at_time, chain_event, median
 from hourglass.testing.fakes.chain.ledger import GENESIS_TIME
@@ -45,6 +45,7 @@ async def holdings(ctx: Context) -> list[int]:
     ]
 
 
+@on_virtual_time
 async def test_operators_agree_on_what_they_read() -> None:
     async with memory_network(reader, chain=CHAIN) as network:
         execution = await network.execute()
@@ -55,6 +56,7 @@ async def test_operators_agree_on_what_they_read() -> None:
         assert block == view.started_block
 
 
+@on_virtual_time
 async def test_conditional_phase_reads_at_the_block_that_met_its_condition() -> None:
     """Operators look at different moments, and the attempt began long before."""
     workflow = Workflow("patient")
@@ -75,9 +77,7 @@ async def test_conditional_phase_reads_at_the_block_that_met_its_condition() -> 
 
     async with memory_network(workflow, chain=CHAIN) as network:
         ledger = network.ledger
-        async with asyncio.timeout(30 * PATIENCE):
-            while len(network.agent_nodes) < len(network.operators):
-                await asyncio.sleep(0.01)
+        await eventually(lambda: len(network.agent_nodes) >= len(network.operators))
         execution = await network.execute()
         for _ in range(10):
             ledger.advance(95)
@@ -95,6 +95,7 @@ async def test_conditional_phase_reads_at_the_block_that_met_its_condition() -> 
         assert await network.result(execution, triggered) == opened
 
 
+@on_virtual_time
 async def test_a_handler_alone_reads_what_its_test_plays() -> None:
     context = context_for(holdings, chain=CHAIN, block=9, time=77)
     assert await holdings.handler(context) == [9, 5, 10**18, 8]
@@ -107,6 +108,7 @@ async def test_a_handler_alone_reads_what_its_test_plays() -> None:
         _ = context_for(holdings).chain
 
 
+@on_virtual_time
 async def test_operators_read_at_the_new_start_block_after_a_reorg() -> None:
     workflow, at_work, may_read = Workflow("reorganised"), [], asyncio.Event()
 
@@ -120,9 +122,7 @@ async def test_operators_read_at_the_new_start_block_after_a_reorg() -> None:
         network.ledger.advance(50)
         execution = await network.execute()
         before = network.ledger.head
-        async with asyncio.timeout(30 * PATIENCE):
-            while len(at_work) < len(network.operators):
-                await asyncio.sleep(0.01)
+        await eventually(lambda: len(at_work) >= len(network.operators))
         network.ledger.reorg(2, keep_transactions=True, grow=3)
         may_read.set()
         number, time, _ = await network.result(execution, read)

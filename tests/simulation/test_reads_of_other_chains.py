@@ -4,6 +4,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
+from waiting import on_virtual_time
 
 from agent.chain_reads import MAX_READS
 from hourglass import ChainReadError, Context, Workflow, median
@@ -33,6 +34,7 @@ async def total(ctx: Context) -> list[int]:
     return [*amounts, paid.args()[0], ctx.chain.time - base.time]
 
 
+@on_virtual_time
 async def test_operators_agree_on_what_they_read_on_two_chains() -> None:
     async with memory_network(supply, chains=CHAINS) as network:
         execution = await network.execute()
@@ -40,6 +42,7 @@ async def test_operators_agree_on_what_they_read_on_two_chains() -> None:
         assert await network.result(execution, total) == [3, 5, 7, 0]
 
 
+@on_virtual_time
 async def test_ticks_read_the_head_of_another_chain() -> None:
     workflow = Workflow("ticking", chains=[10])
 
@@ -55,6 +58,7 @@ async def test_ticks_read_the_head_of_another_chain() -> None:
         assert list((await network.result(execution, ticks)).values.values()) == [3]
 
 
+@on_virtual_time
 async def test_a_handler_alone_reads_the_mock_chains() -> None:
     context = context_for(total, chains=CHAINS)
     for _ in range(MAX_READS):  # each call has its own limit
@@ -66,6 +70,7 @@ async def test_a_handler_alone_reads_the_mock_chains() -> None:
 @pytest.mark.parametrize(
     ("chain_id", "reason"), [(1, Reason.CHAIN_NOT_DECLARED), (137, Reason.ENDPOINT_MISSING)]
 )
+@on_virtual_time
 async def test_unavailable_chain_counts_as_a_failed_read(chain_id: int, reason: Reason) -> None:
     source = context_for(total, chains=CHAINS).chain
     with pytest.raises(ChainReadError):

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 from samples import BACKEND
-from simulation.test_five_types import WEIGHTS, oracle, pass_hour, until
+from simulation.test_five_types import WEIGHTS, oracle, pass_hour
+from waiting import eventually, on_virtual_time
 
 from agent.handlers import Handlers
 from hourglass import Context, Weighed, Workflow, always, chain_event, reducer, stake_weighted_median
@@ -56,6 +57,7 @@ def found(one: ReplayedAttempt, what: str) -> ReplayFinding:
     return next(finding for finding in one.findings if finding.what == what)
 
 
+@on_virtual_time
 async def test_all_five_phase_types_replay_exactly() -> None:
     async with memory_network(oracle(), WEIGHTS) as network:
         execution = await network.execute(b"ETH/USD")
@@ -72,6 +74,7 @@ async def test_all_five_phase_types_replay_exactly() -> None:
 
 
 @pytest.mark.parametrize("ecdsa_sets", [(), (1,)], ids=["BN254", "ECDSA"])
+@on_virtual_time
 async def test_a_timed_out_attempt_replays_as_one_without_a_quorum_and_the_next_one_as_it_was(
     ecdsa_sets: Sequence[int],
 ) -> None:
@@ -83,8 +86,7 @@ async def test_a_timed_out_attempt_replays_as_one_without_a_quorum_and_the_next_
 
     async with memory_network(workflow, ecdsa_sets=ecdsa_sets) as network:
         execution = await network.execute()
-        await until(
-            network,
+        await eventually(
             lambda: len(network.hub.streams) == 2 and len(network.hub.streams["RESPONSES"].messages) >= 5,
             "everybody has signed another value",
         )
@@ -96,6 +98,7 @@ async def test_a_timed_out_attempt_replays_as_one_without_a_quorum_and_the_next_
     assert set(verdicts(first).values()) == set(verdicts(second).values()) == {ReplayVerdict.EXACT}
 
 
+@on_virtual_time
 async def test_where_the_bus_was_wiped_the_chain_s_part_replays_and_the_gap_is_named() -> None:
     workflow = Workflow("wiped")
 
@@ -122,6 +125,7 @@ async def test_where_the_bus_was_wiped_the_chain_s_part_replays_and_the_gap_is_n
         assert found(one, "certificate").detail.startswith("the certificate is valid, but ")
 
 
+@on_virtual_time
 async def test_an_author_s_own_reducer_replays_with_its_code_and_a_trigger_s_data_is_among_the_inputs() -> (
     None
 ):
@@ -160,6 +164,7 @@ async def test_an_author_s_own_reducer_replays_with_its_code_and_a_trigger_s_dat
     assert again[0].now == "b'data'"
 
 
+@on_virtual_time
 async def test_an_execution_can_be_recorded_while_it_runs() -> None:
     workflow = Workflow("waiting")
 
@@ -174,6 +179,7 @@ async def test_an_execution_can_be_recorded_while_it_runs() -> None:
     assert ReplayVerdict.DIFFERS not in verdicts(one).values()
 
 
+@on_virtual_time
 async def test_new_code_whose_long_result_differs_at_its_end_is_told_where() -> None:
     def written(end: str) -> Workflow:
         workflow = Workflow("long")
@@ -194,6 +200,7 @@ async def test_new_code_whose_long_result_differs_at_its_end_is_told_where() -> 
     assert again.now.endswith("differs from byte 500 on")
 
 
+@on_virtual_time
 async def test_what_a_handler_read_from_the_chain_is_read_again_as_of_the_same_block() -> None:
     token, paid = Address(b"\x70" * 20), "Paid(uint256)"
     workflow = Workflow("reader")
@@ -210,7 +217,7 @@ async def test_what_a_handler_read_from_the_chain_is_read_again_as_of_the_same_b
 
     async with memory_network(workflow, chain={token: {"totalSupply()(uint256)": 9}}) as network:
         execution = await network.execute()
-        await until(network, lambda: network.status(execution, 1) is PhaseStatus.ACTIVE, "it waits")
+        await eventually(lambda: network.status(execution, 1) is PhaseStatus.ACTIVE, "it waits")
         network.ledger.advance(100)
         network.ledger.emit_log(token, [parse_event_signature(paid).topic], (5).to_bytes(32, "big"))
         await network.ended(execution)
@@ -225,6 +232,7 @@ async def test_what_a_handler_read_from_the_chain_is_read_again_as_of_the_same_b
     assert "--network" in offline[0].now
 
 
+@on_virtual_time
 async def test_a_long_event_is_read_again_from_the_chain_of_which_the_recording_has_the_hash() -> None:
     workflow, written = Workflow("reader"), "Written(uint256 indexed,bytes)"
 
@@ -265,6 +273,7 @@ def ticker(pick: Callable[[Iterable[int]], int], **options: Any) -> Workflow:
 
 
 @pytest.mark.parametrize("signs", [False, True])
+@on_virtual_time
 async def test_stream_is_compared_tick_by_tick_while_it_runs_and_after_it_ends(signs: bool) -> None:
     workflow = ticker(max, sign_definition=signs)
     async with memory_network(workflow) as network:

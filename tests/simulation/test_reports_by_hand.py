@@ -3,6 +3,7 @@
 import asyncio
 
 import aiohttp
+from waiting import eventually
 
 from hourglass import Context, Workflow
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
@@ -21,8 +22,7 @@ async def answer(ctx: Context) -> int:
 
 async def test_only_what_can_be_asked_for_is_looked_up() -> None:
     async with memory_network(plain) as network, aiohttp.ClientSession() as session:
-        while not network.aggregator_nodes:
-            await asyncio.sleep(0.01)
+        await eventually(lambda: network.aggregator_nodes)
         url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
         why = await asyncio.to_thread(fetch_report, url, 8_453, RESULT, "")
         assert why == "unknown_name: This aggregator does not serve chain 8453."

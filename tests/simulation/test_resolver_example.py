@@ -6,6 +6,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+from waiting import on_virtual_time
 
 from hourglass.project.workflow_files import load_file
 from hourglass.testing.consumers import DeliveredResult
@@ -22,6 +23,7 @@ ANSWERS = (
 
 
 @pytest.mark.parametrize("is_disputed", [False, True])
+@on_virtual_time
 async def test_payout_follows_the_window_or_the_ruling(is_disputed: bool) -> None:
     answers, given, has_ruled = itertools.cycle(ANSWERS), list[DeliveredResult](), False
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 import samples
+from waiting import eventually, on_virtual_time
 
 from agent.expired_requests import EXPIRED_S, is_expired
 from agent.slot_reader import SlotReader
@@ -22,6 +23,7 @@ async def answer(ctx: Context) -> int:
     return 42
 
 
+@on_virtual_time
 async def test_returning_agent_reads_nothing_for_expired_requests_and_signs_open_phases(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -40,8 +42,7 @@ async def test_returning_agent_reads_nothing_for_expired_requests_and_signs_open
         assert isinstance(bus, MemoryBus)
         bus.link.can_receive = False
         cancelled, still_open = await network.execute(), await network.execute()
-        while not any(execution == cancelled for _, execution in reads):
-            await asyncio.sleep(0.01)
+        await eventually(lambda: any(execution == cancelled for _, execution in reads))
         await network.cancel(cancelled)
         await asyncio.sleep(1.5)
         bus.link.can_receive = True

@@ -3,6 +3,8 @@
 import asyncio
 from datetime import UTC, datetime, timedelta
 
+from waiting import on_virtual_time
+
 from hourglass import Context, Workflow
 from hourglass.testing.network import memory_network
 from hourglass.workflow.execution import ExecutionStatus
@@ -20,6 +22,7 @@ def service(release: asyncio.Event | None = None) -> Workflow:
     return workflow
 
 
+@on_virtual_time
 async def test_the_clock_moves_through_what_a_schedule_has_due() -> None:
     workflow = service()
     daily, times = workflow.every("0 8 * * 1-5", payload=b"ETH/USD"), []
@@ -33,6 +36,7 @@ async def test_the_clock_moves_through_what_a_schedule_has_due() -> None:
     assert {at.isoweekday() for at in times} == {1, 2, 3, 4, 5}
 
 
+@on_virtual_time
 async def test_an_occurrence_is_skipped_while_the_execution_before_runs() -> None:
     release = asyncio.Event()
     workflow = service(release)

@@ -4,10 +4,11 @@ import asyncio
 
 import aiohttp
 import pytest
-from effort import PATIENCE
 from simulation.injected.earlier_release import make_earlier
 from simulation.injected.stage import Stage
 from simulation.test_replay import replayed
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.records.event_log import EventLog
@@ -52,8 +53,7 @@ async def started_on_slow_blocks(network: MemoryNetwork) -> ExecutionId:
         ledger.mine(BLOCK_S)
         await asyncio.sleep(0.05)
     execution, nonce = asyncio.create_task(network.execute()), ledger.next_nonce(ADMIN.address)
-    while ledger.next_nonce(ADMIN.address) == nonce:
-        await asyncio.sleep(0.01)
+    await eventually(lambda: ledger.next_nonce(ADMIN.address) != nonce)
     ledger.mine(BLOCK_S)
     return await execution
 
@@ -68,6 +68,7 @@ async def rows_of(network: MemoryNetwork, execution: ExecutionId) -> list[dict[s
     return phase_rows(found, log.events, definition, log.now, filter(None, known))
 
 
+@on_virtual_time_with_http
 async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -77,13 +78,15 @@ async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
         stage = Stage(network)
         await stage.until_up()
         execution = await started_on_slow_blocks(network)
-        async with asyncio.timeout(20 * PATIENCE):
-            while [one["progress"] for one in await rows_of(network, execution)] != [
+
+        async def is_shown() -> bool:
+            return [row["progress"] for row in await rows_of(network, execution)] == [
                 CERTIFIED,
                 CERTIFIED,
                 WORKED,
-            ]:
-                await asyncio.sleep(0.05)
+            ]
+
+        await eventually(is_shown)
         rows = await rows_of(network, execution)
         assert [one["status"] for one in rows] == ["ACTIVE", "PENDING", "PENDING"]
         assert (await stage.why(execution, 1)).sentence == f"Phase 1 (second) is {CERTIFIED}."
@@ -95,7 +98,7 @@ async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
         assert WORKED.capitalize() in shown
         assert "2147483648" not in shown
         gate.set()
-        async with asyncio.timeout(20 * PATIENCE):
+        async with asyncio.timeout(TIMEOUT_S):
             while (await network.chain.execution(execution)).status is ExecutionStatus.RUNNING:
                 network.ledger.mine(BLOCK_S)
                 await asyncio.sleep(0.5)
@@ -103,15 +106,15 @@ async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
         assert "operator-5 (8.0 %) does not sign speculatively" in (await stage.why(execution, 1)).sentence
 
 
+@on_virtual_time
 async def test_phase_that_was_speculated_on_again_is_replayed_in_its_round() -> None:
     gate = asyncio.Event()
     gate.set()
     async with memory_network(in_a_row(gate)) as network:
         await Stage(network).until_up()
         ledger, execution = network.ledger, await started_on_slow_blocks(network)
-        async with asyncio.timeout(20 * PATIENCE):
-            while not ledger._pool:
-                await asyncio.sleep(0.01)
+        async with asyncio.timeout(TIMEOUT_S):
+            await eventually(lambda: ledger._pool)
             pool, ledger._pool = ledger._pool, []
             for operator_set, tables in list(ledger.latest_block.state.tables.items()):
                 ledger.publish_table(operator_set, tables[-1].operators, after_s=1)

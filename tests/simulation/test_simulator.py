@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 
@@ -41,7 +42,13 @@ from hourglass.devtools.simulator.plan import (
     schedule_faults,
 )
 from hourglass.devtools.simulator.schedule_invariants import EVENT_STARTS_LABEL
-from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_for_schedules, wait_until_ended
+from hourglass.devtools.simulator.simulate import (
+    SeedResult,
+    run_scenario,
+    simulate,
+    wait_for_schedules,
+    wait_until_ended,
+)
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
@@ -170,8 +177,14 @@ def test_repeated_aggregator_crashes_rarely_cause_duplicate_transactions() -> No
 # ── One seed is one story ─────────────────────────────────────────────────────────────────────────────
 
 
+@cache
+def brief_outcome(seed: int) -> SeedResult:
+    """Simulate a seed once for all tests that only read its outcome."""
+    return simulate(BRIEF, seed, keep_trace=True)
+
+
 def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
-    first, again, other = (simulate(BRIEF, seed, keep_trace=True) for seed in (17, 17, 18))
+    first, again, other = brief_outcome(3), simulate(BRIEF, 3, keep_trace=True), brief_outcome(5)
     assert first.trace == again.trace
     assert first.trace_digest == again.trace_digest
     assert first.trace_digest != other.trace_digest
@@ -195,7 +208,7 @@ def test_also_in_other_processes_with_other_hash_seeds() -> None:
 
 
 def test_leaving_a_fault_out_moves_no_other() -> None:
-    faults = simulate(BRIEF, 5).faults
+    faults = brief_outcome(5).faults
     kept = tuple(fault for fault in faults if fault.number % 2)
     assert simulate(BRIEF, 5, tuple(fault.number for fault in kept)).faults == kept
 
@@ -301,7 +314,7 @@ def test_the_command_runs_many_seeds_and_faults_by_name() -> None:
 
 def test_the_report_names_what_happened() -> None:
     tally = CampaignTotals()
-    tally.add(simulate(BRIEF, 3))
+    tally.add(brief_outcome(3))
     page = render_report(BRIEF, tally)
     assert "| seeds, starting at 3 | 1 |" in page
     assert "| seeds with invariant violations | 0 |" in page

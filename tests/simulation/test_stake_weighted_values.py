@@ -3,6 +3,8 @@
 import asyncio
 from pathlib import Path
 
+from waiting import on_virtual_time
+
 import hourglass
 from hourglass import Context, Phase, Workflow
 from hourglass.project.workflow_files import load_workflow
@@ -24,6 +26,7 @@ def observing(price: int, delay_s: float) -> tuple[Workflow, Phase[int]]:
     return workflow, agree
 
 
+@on_virtual_time
 async def test_four_wei_cannot_outvote_three_million_ether_with_the_template_s_reducer() -> None:
     # The Byzantine operators answer first, so that the proposal has all their observations.
     (honest, agree), (byzantine, _) = observing(500_100, 0.5), observing(1, 0)

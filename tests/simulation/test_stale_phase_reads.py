@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Any, cast
 
 import pytest
+from waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
@@ -62,6 +63,7 @@ async def completed(status: PhaseStatus | None, stale_reads: int) -> AsyncIterat
 
 
 @pytest.mark.parametrize("status", [PhaseStatus.ACTIVE, PhaseStatus.PENDING, None])
+@on_virtual_time
 async def test_execute_and_the_client_wait_for_the_last_phases_result(status: PhaseStatus | None) -> None:
     async with completed(status, 1) as (chain, view):
         assert await executing.last_result(chain, view) == {"result": "0x" + last.result_type.encode(2).hex()}
@@ -70,6 +72,7 @@ async def test_execute_and_the_client_wait_for_the_last_phases_result(status: Ph
         assert chain.stale_reads == 0
 
 
+@on_virtual_time
 async def test_state_that_stays_stale_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(executing, "RESULT_EVENT_TIMEOUT_S", 0.01)
     async with completed(PhaseStatus.ACTIVE, 1_000) as (chain, view):
@@ -78,6 +81,7 @@ async def test_state_that_stays_stale_is_an_error(monkeypatch: pytest.MonkeyPatc
         assert raised.value.reason is Reason.ENDPOINT_LAGS
 
 
+@on_virtual_time
 async def test_a_restart_is_not_decided_from_a_stale_phase() -> None:
     async with completed(PhaseStatus.ACTIVE, 1) as (chain, view):
         stale = await chain.phase(view.execution_id, last.index)

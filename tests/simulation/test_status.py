@@ -1,13 +1,13 @@
 """What nodes answer to /status is what its published schema says, no more and no less."""
 
-import asyncio
 import json
 from pathlib import Path
 from typing import Any
 
 import aiohttp
-from effort import PATIENCE
 from jsonschema import Draft202012Validator
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import eventually
 
 from hourglass import Context, Workflow, median
 from hourglass.testing.network import memory_network
@@ -65,6 +65,7 @@ def wrongs(validator: Draft202012Validator, told: Any) -> list[str]:
     return [f"{one.json_path}: {one.message}" for one in validator.iter_errors(told)]
 
 
+@on_virtual_time_with_http
 async def test_answers_in_the_middle_of_all_kinds_of_work_are_as_published() -> None:
     of_agent, of_aggregator = published("agent"), published("aggregator")
     async with memory_network(unfinished()) as network:
@@ -73,10 +74,13 @@ async def test_answers_in_the_middle_of_all_kinds_of_work_are_as_published() -> 
         network.ledger.advance(INTERVAL_S)  # to the second tick, which no operator answers
         network.ledger.advance(INTERVAL_S)
         port = network.aggregator_nodes[0].port
-        async with asyncio.timeout(20 * PATIENCE):
-            while not is_in_the_middle(told := await status(port)):
-                assert wrongs(of_aggregator, told) == []
-                await asyncio.sleep(0.05)
+
+        async def status_in_the_middle() -> Any:
+            told = await status(port)
+            assert wrongs(of_aggregator, told) == []
+            return is_in_the_middle(told) and told
+
+        told = await eventually(status_in_the_middle)
         assert wrongs(of_aggregator, told) == []
         for node in network.agent_nodes.values():
             assert wrongs(of_agent, await status(node.port)) == []

@@ -4,6 +4,7 @@ import asyncio
 from typing import Any
 
 import pytest
+from waiting import on_virtual_time
 
 from aggregator import node
 from aggregator.config import AggregatorConfig
@@ -28,6 +29,7 @@ async def echo(ctx: Context) -> bytes:
     return ctx.payload
 
 
+@on_virtual_time
 async def test_unsponsored_execution_flood_stops_at_budget_and_creators_are_still_served(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -7,7 +7,9 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from simulation.seeds import last_good_first
 from typer.testing import CliRunner
+from waiting import eventually
 
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.fees.streams import StreamId
@@ -42,7 +44,7 @@ def test_the_command_counts_settlements_refunds_and_renewals() -> None:
 
 def test_an_honest_aggregator_corrects_a_byzantine_settlement() -> None:
     # About one seed in six has a false settlement, and any change of the nodes' timing changes which.
-    for seed in range(9, 50):
+    for seed in last_good_first(range(9, 50), 18):
         outcome = simulate(replace(PLAN, faults=PLAN.faults | {FaultKind.AGGREGATOR_LIES}), seed)
         assert outcome.ok, outcome.violations
         if outcome.counts.corrections:
@@ -63,7 +65,7 @@ def play(script: Callable[[SimulatedNetwork, StreamId], Awaitable[None]], payer:
         await asyncio.sleep(10)  # Aggregators read the open bills when they start.
         stream = StreamId(await world.paid_streams.execute(payer), 0, 1)
         await script(world, stream)
-        await wait_for(world, lambda fees: fees.bills[stream.execution].is_closed)
+        await wait_for_fees(world, lambda fees: fees.bills[stream.execution].is_closed)
         found.append(world.ledger.latest_block.state.fees)
 
     outcome = run_scenario(PLAN, SEED, scenario)
@@ -71,15 +73,13 @@ def play(script: Callable[[SimulatedNetwork, StreamId], Awaitable[None]], payer:
     return found[0]
 
 
-async def wait_for(world: SimulatedNetwork, condition: Callable[[FeeState], bool]) -> None:
-    async with asyncio.timeout(300):  # virtual time
-        while not condition(world.ledger.latest_block.state.fees):
-            await asyncio.sleep(1)
+async def wait_for_fees(world: SimulatedNetwork, condition: Callable[[FeeState], bool]) -> None:
+    await eventually(lambda: condition(world.ledger.latest_block.state.fees), "the fee state", timeout_s=300)
 
 
 async def reorg_once(world: SimulatedNetwork, condition: Callable[[FeeState], bool], delay_s: float) -> None:
     """Wait for a condition and for the aggregators to see it. Then remove the block that made it true."""
-    await wait_for(world, condition)
+    await wait_for_fees(world, condition)
     block = world.ledger.head.number
     await asyncio.sleep(delay_s)
     world.ledger.reorg(world.ledger.head.number - block + 1)
@@ -107,7 +107,7 @@ def test_another_aggregator_repeats_a_last_settlement_that_a_reorg_removes() -> 
         # After a cancellation, no agent resends a tick, so only the aggregators' own records can restore the period.
         await asyncio.sleep(4)
         world.ledger.send(CancelExecution(stream.execution), ADMIN)
-        await wait_for(world, lambda fees: bool(fees.streams))
+        await wait_for_fees(world, lambda fees: bool(fees.streams))
         (period,) = world.ledger.latest_block.state.fees.stream(stream).periods.values()
         await reorg_once(world, lambda fees: bool(fees.streams), 15)
         # A sender that keeps running resends its own transaction.

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Annotated
 
 import pytest
-from effort import PATIENCE
 from foundry import COMPILER, forge
+from waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass import (
     Address,
@@ -85,9 +85,7 @@ async def payout(ctx: Context) -> list[Witness]:
 
 
 async def refused(network: MemoryNetwork, execution: ExecutionId, reason: str) -> None:
-    async with asyncio.timeout(30 * PATIENCE):
-        while reason not in network.refusals(execution):
-            await asyncio.sleep(0.01)
+    await eventually(lambda: reason in network.refusals(execution))
 
 
 CONSUMER = """
@@ -136,13 +134,14 @@ async def test_solidity_decodes_a_certified_result_with_the_printed_struct(
         env={**os.environ, **COMPILER},
         capture_output=True,
         text=True,
-        timeout=120 * PATIENCE,
+        timeout=2 * TIMEOUT_S,
     )
     assert finished.returncode == 0, finished.stdout + finished.stderr
     (suite,) = json.loads(finished.stdout).values()
     assert suite["test_results"]["test_decodes()"]["status"] == "Success"
 
 
+@on_virtual_time
 async def test_a_stream_returns_the_dataclass() -> None:
     ticker = Workflow("ticker")
 
@@ -154,6 +153,7 @@ async def test_a_stream_returns_the_dataclass() -> None:
         assert await network.streamed(await network.execute(), latest) == Question(1, "tick")
 
 
+@on_virtual_time
 async def test_a_phase_without_the_opt_in_keeps_the_small_limit() -> None:
     plain = Workflow("plain")
 

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from waiting import on_virtual_time
 
 from hourglass import Context, TaskContext, Workflow
 from hourglass.chain.tasks.port import LoggedTaskEvent
@@ -37,6 +38,7 @@ async def answers(network: MemoryNetwork) -> list[LoggedTaskEvent]:
 
 @pytest.mark.parametrize("ecdsa", [False, True])
 @pytest.mark.parametrize("seed", [1, 2])
+@on_virtual_time
 async def test_tasks_and_workflows_are_done_on_a_bus_that_drops_and_repeats(seed: int, ecdsa: bool) -> None:
     workflow = mixed()
     faults = Faults(drop=0.3, duplicate=0.2)
@@ -53,6 +55,7 @@ async def test_tasks_and_workflows_are_done_on_a_bus_that_drops_and_repeats(seed
         assert sorted(one.event.task_hash for one in await answers(network)) == sorted(tasks)
 
 
+@on_virtual_time
 async def test_a_workflow_that_has_plain_tasks_alone_is_tried_in_a_whole_network() -> None:
     workflow = Workflow("tasks")
 
@@ -65,6 +68,7 @@ async def test_a_workflow_that_has_plain_tasks_alone_is_tried_in_a_whole_network
         assert (done.status, done.result) == (TaskStatus.VERIFIED, b"ALONE")
 
 
+@on_virtual_time
 async def test_a_task_that_a_majority_lies_about_expires() -> None:
     async with memory_network(
         mixed(), others={0: mixed(lies=True), 1: mixed(lies=True)}, tasks=True
@@ -76,6 +80,7 @@ async def test_a_task_that_a_majority_lies_about_expires() -> None:
         assert not await answers(network)
 
 
+@on_virtual_time
 async def test_an_answer_that_a_reorg_removes_is_given_again_and_is_the_same() -> None:
     async with memory_network(mixed(), tasks=True) as network:
         network.ledger.mine()
@@ -87,6 +92,7 @@ async def test_an_answer_that_a_reorg_removes_is_given_again_and_is_the_same() -
         assert (second.status, second.result) == (TaskStatus.VERIFIED, first.result)
 
 
+@on_virtual_time
 async def test_tasks_of_a_failed_aggregator_are_finished_by_another_aggregator() -> None:
     async with memory_network(mixed(), aggregators=2, tasks=True) as network:
         network.aggregators[0].cancel()

@@ -9,8 +9,10 @@ from typing import Any
 
 import pytest
 from simulation.injected.stage import Stage
-from simulation.test_five_types import until
+from simulation.seeds import last_good_first
 from simulation.test_replay import replayed, verdicts
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import eventually, on_virtual_time
 
 import hourglass
 from agent.verification import pipeline
@@ -87,6 +89,7 @@ BYZANTINE_STAKES = pytest.mark.parametrize("stakes", [(340, 330, 330), (600, 200
 
 
 @BYZANTINE_STAKES
+@on_virtual_time
 async def test_without_a_tolerance_a_third_of_the_stake_certifies_a_false_value(
     stakes: Sequence[int],
 ) -> None:
@@ -97,6 +100,7 @@ async def test_without_a_tolerance_a_third_of_the_stake_certifies_a_false_value(
 
 @BYZANTINE_STAKES
 @pytest.mark.parametrize("kind", KINDS)
+@on_virtual_time
 async def test_byzantine_stake_below_the_threshold_certifies_no_false_value(
     kind: str, stakes: Sequence[int]
 ) -> None:
@@ -104,8 +108,7 @@ async def test_byzantine_stake_below_the_threshold_certifies_no_false_value(
     async with observing(kind, [FALSE, honest_value, honest_value], stakes, slow_s=600) as network:
         byzantine, fast, _ = network.operators
         await network.execute()
-        await until(
-            network,
+        await eventually(
             lambda: {byzantine, fast} <= refusers(network) | signers_of(network, FALSE),
             "the false value is proposed",
         )
@@ -113,6 +116,7 @@ async def test_byzantine_stake_below_the_threshold_certifies_no_false_value(
 
 
 @pytest.mark.parametrize("kind", ["coordination", "series", "alarm"])
+@on_virtual_time
 async def test_close_observations_complete_the_phase_despite_an_outlier_and_replay_exactly(kind: str) -> None:
     async with observing(kind, [FALSE, 4_990, 5_000, 5_010], [30, 30, 20, 20], slow_s=0.3) as network:
         execution = await network.execute()
@@ -122,6 +126,7 @@ async def test_close_observations_complete_the_phase_despite_an_outlier_and_repl
     assert set(verdicts(attempt).values()) == {ReplayVerdict.EXACT}
 
 
+@on_virtual_time
 async def test_replay_rejects_a_result_that_operators_signed_outside_their_tolerance(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -135,16 +140,18 @@ async def test_replay_rejects_a_result_that_operators_signed_outside_their_toler
 
 
 @pytest.mark.parametrize("kind", ["coordination", "series", "stream"])
+@on_virtual_time_with_http
 async def test_why_shows_the_spread_of_honest_observations(kind: str) -> None:
     async with observing(kind, [4_800, 5_000, 5_200], [33, 33, 33]) as network:
         execution = await network.execute()
-        await until(network, lambda: len(refusers(network)) == 2, "two operators refuse")
+        await eventually(lambda: len(refusers(network)) == 2, "two operators refuse")
         if kind == "stream":
             network.ledger.advance(7)  # A stream is explained by its ended ticks.
         answer = await Stage(network).until(execution, lambda answer: "spread" in answer.sentence)
     assert "range from 4,800 to 5,200, a spread of 400 (7.69 %); the tolerance is 1%" in answer.sentence
 
 
+@on_virtual_time
 async def test_the_fraud_desk_agrees_on_a_thief_whose_funds_change_between_the_operators_blocks() -> None:
     module = runpy.run_path(str(Path(hourglass.__file__).parent / "templates/fraud-desk/workflow.py"))
     thief = "0x" + "7e" * 20
@@ -215,5 +222,9 @@ def test_no_honest_operator_signs_outside_its_tolerance_despite_crashes_and_byza
 def test_the_oracle_reports_an_agent_that_skips_the_check(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pipeline, "check_tolerance", lambda *_: None)
     # Honest observations spread beyond the tolerance only with some seeds.
-    violations = (each for seed in range(1, 13) for each in simulate(Plan(5, 1, 3, NONE), seed).violations)
+    violations = (
+        each
+        for seed in last_good_first(range(1, 13), 2)
+        for each in simulate(Plan(5, 1, 3, NONE), seed).violations
+    )
     assert any("outside the tolerance of its own observations" in str(each) for each in violations)

@@ -5,9 +5,11 @@ import subprocess
 import sys
 
 import pytest
-from effort import PATIENCE
+from closed_port import CLOSED_URL
+from simulation.virtual_http import on_virtual_time_with_http
 from structlog.testing import capture_logs
 from trace_collector import collecting
+from waiting import eventually
 
 from hourglass import Context, Workflow, median, price_above
 from hourglass.monitoring import otlp
@@ -43,6 +45,7 @@ async def ran(network: MemoryNetwork) -> str:
     return execution.hex()
 
 
+@on_virtual_time_with_http
 async def test_an_execution_is_one_trace_from_its_events_to_its_receipts() -> None:
     async with collecting() as collector:
         async with memory_network(PRICE, aggregators=2, collector=collector.url) as network:
@@ -65,6 +68,7 @@ async def test_an_execution_is_one_trace_from_its_events_to_its_receipts() -> No
         } == {0, 1}
 
 
+@on_virtual_time_with_http
 async def test_a_response_that_arrives_after_the_phase_has_closed_is_in_the_trace() -> None:
     workflow, closed = Workflow("late"), asyncio.Event()
 
@@ -79,14 +83,13 @@ async def test_a_response_that_arrives_after_the_phase_has_closed_is_in_the_trac
             await network.result(await network.execute(), only)
             await collector.until("phase 0")
             closed.set()
-            async with asyncio.timeout(20 * PATIENCE):
-                while len(collector.named("hear Attestation")) < 2:
-                    await asyncio.sleep(0.01)
+            await eventually(lambda: len(collector.named("hear Attestation")) >= 2)
         heard = [one.attributes["hourglass.operator"] for one in collector.named("hear Attestation")]
         assert heard == [str(one) for one in network.operators]
         assert collector.orphans() == []
 
 
+@on_virtual_time_with_http
 async def test_traces_contain_neither_payload_nor_result() -> None:
     async with collecting() as collector:
         async with memory_network(PRICE, collector=collector.url) as network:
@@ -96,6 +99,7 @@ async def test_traces_contain_neither_payload_nor_result() -> None:
             assert not any(secret in body for body in collector.bodies)
 
 
+@on_virtual_time_with_http
 async def test_waiting_for_a_condition_is_told_once_however_often_it_is_looked_at() -> None:
     workflow = Workflow("watched")
 
@@ -109,11 +113,8 @@ async def test_waiting_for_a_condition_is_told_once_however_often_it_is_looked_a
     async with collecting() as collector:
         async with memory_network(workflow, weights=(1,), collector=collector.url) as network:
             execution = await network.execute()
-            async with asyncio.timeout(20 * PATIENCE):
-                while RESPONSES.name not in network.hub.streams:
-                    await asyncio.sleep(0.01)
-                while len(network.hub.streams[RESPONSES.name].messages) < 5:
-                    await asyncio.sleep(0.01)
+            await eventually(lambda: RESPONSES.name in network.hub.streams)
+            await eventually(lambda: len(network.hub.streams[RESPONSES.name].messages) >= 5)
             assert network.refusals(execution) == ["condition_unmet"]
         (waiting,) = collector.named("condition")
         assert waiting.attributes["hourglass.reason"] == "condition_unmet"
@@ -126,14 +127,12 @@ async def test_collector_outage_blocks_no_execution_and_each_node_warns_once() -
         def warnings() -> list[str]:
             return [one["detail"] for one in logs if one.get("reason") == Reason.COLLECTOR_UNREACHABLE.code]
 
-        async with memory_network(PRICE, weights=(1, 1, 1), collector="http://127.0.0.1:1") as network:
+        async with memory_network(PRICE, weights=(1, 1, 1), collector=CLOSED_URL) as network:
             await ran(network)
-            async with asyncio.timeout(20 * PATIENCE):
-                while len(warnings()) < 4:
-                    await asyncio.sleep(0.01)
+            await eventually(lambda: len(warnings()) >= 4)
             await ran(network)
         assert len(warnings()) == 4
-        assert all("http://127.0.0.1:1/v1/traces" in one and "refused" in one for one in warnings())
+        assert all(f"{CLOSED_URL}/v1/traces" in one and "refused" in one for one in warnings())
 
 
 def test_nodes_that_tell_nobody_do_not_load_opentelemetry() -> None:

@@ -4,8 +4,8 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from effort import PATIENCE
 from forged_requests import publish, request_for, started_in, with_unsigned_certificate
+from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.certificate.phase_certificates import PhaseCertificate
@@ -28,14 +28,8 @@ def prices():
     return workflow
 
 
-async def until(holds):
-    async with asyncio.timeout(10 * PATIENCE):
-        while not holds():
-            await asyncio.sleep(0.01)
-
-
 async def without_aggregators(network):
-    await until(
+    await eventually(
         lambda: len(network.agent_nodes) == 5 and len(network.aggregator_nodes) == len(network.aggregators)
     )
     for aggregator in network.aggregators:
@@ -44,13 +38,14 @@ async def without_aggregators(network):
     return list(network.agent_nodes.values())
 
 
+@on_virtual_time
 async def test_an_unsigned_certificate_does_not_keep_honest_nodes_from_completing_the_phase():
     async with memory_network(prices(), aggregators=2) as network:
         agents = await without_aggregators(network)
         execution = await network.execute()
         request = await with_unsigned_certificate(network.chain, await network.chain.execution(execution))
         await publish(MemoryBus(network.hub), request)
-        await until(lambda: all(agent.duties and not agent.in_flight for agent in agents))
+        await eventually(lambda: all(agent.duties and not agent.in_flight for agent in agents))
         assert not any(agent.io.get_speculation_base(request.slot) for agent in agents)
         await network.restart_aggregators()
         assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
@@ -58,6 +53,7 @@ async def test_an_unsigned_certificate_does_not_keep_honest_nodes_from_completin
 
 
 @pytest.mark.parametrize("by_creator", [True, False])
+@on_virtual_time
 async def test_agents_observe_a_stream_only_if_its_creator_authorized_the_start(by_creator):
     ticker, ticks = Workflow("ticker"), []
 
@@ -72,13 +68,14 @@ async def test_agents_observe_a_stream_only_if_its_creator_authorized_the_start(
         started = started_in(await sender.send(ExecuteWorkflow(network.workflow_id, b"")))
         await publish(MemoryBus(network.hub), await request_for(network.chain, started, tick=1))
         if by_creator:
-            await until(lambda: ticks == [1] * 5)
+            await eventually(lambda: ticks == [1] * 5)
             return
-        await until(lambda: network.refusals(started.execution_id) == ["start_unauthorized"] * 5)
+        await eventually(lambda: network.refusals(started.execution_id) == ["start_unauthorized"] * 5)
         assert not ticks
         assert not any(agent._timers for agent in agents), "no tick is scheduled"
 
 
+@on_virtual_time
 async def test_rejected_requests_leave_nothing_in_an_agent():
     async with memory_network(prices()) as network:
         agent, *_ = await without_aggregators(network)
@@ -94,10 +91,11 @@ async def test_rejected_requests_leave_nothing_in_an_agent():
         ]
         for request in forged:
             await publish(MemoryBus(network.hub), request)
-        await until(lambda: sum(agent.refusal_counts.values()) == len(forged) and not agent.in_flight)
+        await eventually(lambda: sum(agent.refusal_counts.values()) == len(forged) and not agent.in_flight)
         assert not any([agent.duties, agent._unconfirmed, agent._task_counts, agent.io._speculation_bases])
 
 
+@on_virtual_time
 async def test_no_phase_beside_a_stream_is_signed_for_a_third_partys_start_of_an_event():
     """A result would keep aggregators from replacing the execution, and the event would lose its stream."""
     mixed = Workflow("mixed")
@@ -116,6 +114,6 @@ async def test_no_phase_beside_a_stream_is_signed_for_a_third_partys_start_of_an
         payload = encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, log.data))
         sender = TransactionSender(network.chain, new_account())
         started = started_in(await sender.send(ExecuteWorkflow(network.workflow_id, payload)))
-        await until(lambda: network.refusals(started.execution_id) == ["start_unauthorized"] * 5)
+        await eventually(lambda: network.refusals(started.execution_id) == ["start_unauthorized"] * 5)
         own = await network.execute(payload)
-        await until(lambda: network.status(own, note.index) is PhaseStatus.COMPLETED)
+        await eventually(lambda: network.status(own, note.index) is PhaseStatus.COMPLETED)

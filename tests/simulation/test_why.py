@@ -7,6 +7,7 @@ from simulation.injected.operators import FAULTS, hurt_network
 from simulation.injected.phases import QUIET, STORIES
 from simulation.injected.series import SERIES, by_tick
 from simulation.injected.stage import Stage
+from simulation.virtual_http import on_virtual_time_with_http
 
 from hourglass import Context, Workflow
 from hourglass.errors import ConfigError
@@ -44,6 +45,7 @@ async def test_each_operator_s_own_reason_is_named_while_the_phase_is_open_and_a
         assert reasons(await stage.why(execution)) == expected
 
 
+@on_virtual_time_with_http
 async def test_diagnosis_names_the_cause_of_a_stuck_phase_and_never_a_wrong_cause() -> None:
     async with memory_network(QUIET) as network:
         stage = Stage(network)
@@ -58,6 +60,7 @@ async def test_diagnosis_names_the_cause_of_a_stuck_phase_and_never_a_wrong_caus
     assert named == {story.what: story.cause for story in STORIES}
 
 
+@on_virtual_time_with_http
 async def test_diagnosis_lists_missed_ticks_and_exactly_their_absent_operators() -> None:
     async with memory_network(QUIET) as network:
         stage = Stage(network)
@@ -77,6 +80,7 @@ async def test_diagnosis_lists_missed_ticks_and_exactly_their_absent_operators()
             assert {one.cause for one in stage.answers} <= NOT_YET | {story.cause}, story.what
 
 
+@on_virtual_time_with_http
 async def test_every_attempt_has_its_own_cause_and_the_latest_tells_that_another_had_another() -> None:
     workflow = Workflow("again")
 

@@ -1,11 +1,11 @@
 """An aggregator runs with the toy extension added to its list, and with an empty list."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
 from aiohttp import ClientSession
+from waiting import eventually
 
 from aggregator.extension import ExtensionFactory
 from hourglass import Context, TaskContext, Workflow
@@ -35,8 +35,7 @@ async def network_with(
     """Start a network whose aggregator has these extensions, and a client of that aggregator's API."""
     monkeypatch.setattr(memory_nodes, "aggregator_extensions", lambda **_: extensions)
     async with memory_network(served, tasks=served is workflow) as network:
-        while not network.aggregator_nodes:
-            await asyncio.sleep(0.01)
+        await eventually(lambda: network.aggregator_nodes)
         async with ClientSession(f"http://127.0.0.1:{network.aggregator_nodes[0].port}") as api:
             yield network, api
 

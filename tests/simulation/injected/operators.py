@@ -1,11 +1,11 @@
 """One phase of twelve operators, nine of which are hurt, each in another way."""
 
 import asyncio
-import socket
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 
+from closed_port import CLOSED_ADDRESS
 from simulation.injected.stage import Stage
 
 from agent.handlers import Handlers
@@ -111,10 +111,7 @@ async def hurt_network() -> AsyncIterator[tuple[Stage, ExecutionId]]:
 
 def nowhere() -> PerformerConfig:
     """Where nobody listens."""
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    return PerformerConfig(address=f"127.0.0.1:{port}", patience_s=0.1)
+    return PerformerConfig(address=CLOSED_ADDRESS, patience_s=0.1)
 
 
 async def say_another(stage: Stage, index: int, execution: ExecutionId) -> None:

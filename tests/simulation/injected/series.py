@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from effort import PATIENCE
 from simulation.injected.stage import Stage
+from waiting import eventually
 
 from hourglass import Context, Reducer, Workflow, identical, stake_weighted_median
 from hourglass.reasons import Reason
@@ -16,7 +16,6 @@ from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.tick_clock import TOLERANCE_S
 
 INTERVAL_S, TICKS, TIMEOUT_S = 60, 4, 600
-PATIENCE_S = 20.0 * PATIENCE
 SILENT = {Reason.NOT_RECEIVED, Reason.NO_ANSWER}
 
 Missing = Mapping[int, Mapping[int, Reason]]
@@ -110,9 +109,11 @@ class TickStory:
 
     async def _settled(self, stage: Stage, execution: ExecutionId, tick: int) -> None:
         """Everybody has said in this tick what they will."""
-        async with asyncio.timeout(PATIENCE_S):
-            while not self._is_settled(await stage.network.known(execution, 0), stage, tick):
-                await asyncio.sleep(0.02)
+
+        async def is_settled() -> bool:
+            return self._is_settled(await stage.network.known(execution, 0), stage, tick)
+
+        await eventually(is_settled, f"the responses to tick {tick}")
 
     def _is_settled(self, known: Mapping[str, Any], stage: Stage, tick: int) -> bool:
         reasons = self.missing.get(tick, {})

@@ -1,12 +1,12 @@
 """An in-memory network in which any node may be hurt, and whoever asks why."""
 
-import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 import aiohttp
-from effort import PATIENCE
+from waiting import eventually
 
 from agent.handlers import Handlers
 from agent.node import AgentNode
@@ -27,8 +27,11 @@ from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegister
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 HTTP_OK = 200
-PATIENCE_S = 15.0 * PATIENCE
-LOOK_S = 0.1
+
+
+async def is_ready(port: int | None) -> bool:
+    async with aiohttp.ClientSession() as session, session.get(f"http://127.0.0.1:{port}/readyz") as response:
+        return response.status == HTTP_OK
 
 
 @dataclass(slots=True)
@@ -42,12 +45,11 @@ class Stage:
 
     async def until_up(self) -> None:
         """Every node takes requests."""
-        async with asyncio.timeout(PATIENCE_S):
-            while (
-                len(self.network.agent_nodes) < len(self.network.operators)
-                or not self.network.aggregator_nodes
-            ):
-                await asyncio.sleep(0.01)
+        await eventually(
+            lambda: (
+                len(self.network.agent_nodes) >= len(self.network.operators) and self.network.aggregator_nodes
+            )
+        )
 
     async def settle(self) -> None:
         """All is well again: every aggregator says that it is ready, and what is started completes."""
@@ -58,10 +60,8 @@ class Stage:
             return 1
 
         await self.network.ended(await self.execute(quick))
-        async with asyncio.timeout(PATIENCE_S), aiohttp.ClientSession() as session:
-            for node in self.network.aggregator_nodes:
-                while (await session.get(f"http://127.0.0.1:{node.port}/readyz")).status != HTTP_OK:
-                    await asyncio.sleep(LOOK_S)
+        for node in self.network.aggregator_nodes:
+            await eventually(partial(is_ready, node.port), "a ready aggregator")
 
     def node(self, index: int) -> AgentNode:
         """An operator's agent."""
@@ -124,9 +124,10 @@ class Stage:
         return {str(who): f"operator-{number}" for number, who in enumerate(self.network.operators, start=1)}
 
     async def until(self, execution: ExecutionId, holds: Callable[[Explanation], bool]) -> Explanation:
-        """Ask why until the answer is that, or patience ends: then whatever it is."""
-        loop = asyncio.get_running_loop()
-        end = loop.time() + PATIENCE_S
-        while not holds(answer := await self.why(execution)) and loop.time() < end:
-            await asyncio.sleep(LOOK_S)
-        return answer
+        """Return the first explanation that satisfies `holds`."""
+
+        async def explain() -> Explanation | None:
+            answer = await self.why(execution)
+            return answer if holds(answer) else None
+
+        return await eventually(explain, "the explanation", details=lambda: self.answers[-1:])

@@ -15,6 +15,7 @@ from duty_driver import ME, WAITS, Answering, Operator
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from waiting import on_virtual_time
 
 from agent import node as agent_node
 from agent.checks import ChainSnapshot, Rejection
@@ -142,6 +143,7 @@ async def test_a_tick_that_is_named_long_before_it_is_due_has_no_more_rounds_by_
             assert (await reader.read(slot)).open_for_s > 0
 
 
+@on_virtual_time
 async def test_a_condition_has_one_next_look_however_often_its_duty_was_made_anew(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -161,6 +163,7 @@ async def test_a_condition_has_one_next_look_however_often_its_duty_was_made_ane
 
 
 @pytest.mark.parametrize("stopped", [False, True])
+@on_virtual_time
 async def test_ticks_are_begun_unasked_until_the_series_was_ended(
     monkeypatch: pytest.MonkeyPatch, stopped: bool
 ) -> None:
@@ -180,6 +183,7 @@ async def test_ticks_are_begun_unasked_until_the_series_was_ended(
     assert begun == ([] if stopped else [request])
 
 
+@on_virtual_time
 async def test_a_duty_that_fails_takes_no_other_along(monkeypatch: pytest.MonkeyPatch) -> None:
     async def fail(_: Duty, __: PhaseRequest) -> None:
         raise ZeroDivisionError

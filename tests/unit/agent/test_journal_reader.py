@@ -6,7 +6,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from waiting import TIMEOUT_S
 
+from agent.journal import sqlite
 from agent.journal.reader import JournalState, inspect_journal
 from agent.journal.sqlite import Journal
 from hourglass.errors import SignerError
@@ -31,6 +33,7 @@ journal = sqlite3.connect(f"file:{sys.argv[1]}?mode=ro", uri=True, isolation_lev
 journal.execute("BEGIN")
 journal.execute("SELECT commits FROM generation").fetchone()
 print("looking", flush=True)
+# Real time: the slow reader is the injected fault.
 time.sleep(0.2)
 """
 
@@ -99,8 +102,13 @@ def test_a_write_that_was_cut_short_is_left_for_the_agent_to_undo(path: Path) ->
     assert inspect_journal(path) == JournalState(commits=3, alive=ChainTime(1))
 
 
-def test_an_agent_that_starts_waits_for_whoever_looks_at_it(path: Path) -> None:
+def test_an_agent_that_starts_waits_for_whoever_looks_at_it(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A supervisor would not start it again: a journal that another agent has is no passing matter."""
+    assert sqlite.LOCK_TIMEOUT_S > 0.2
+    # On a slow machine, the reader may need much longer than its 0.2 s.
+    monkeypatch.setattr(sqlite, "LOCK_TIMEOUT_S", TIMEOUT_S)
     write(path, 1)
     with subprocess.Popen(
         [sys.executable, "-c", SLOW_LOOK, str(path)], stdout=subprocess.PIPE, text=True

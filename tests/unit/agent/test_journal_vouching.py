@@ -11,8 +11,8 @@ from typing import Any, cast
 
 import pytest
 import samples
-from effort import PATIENCE
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S
 
 from agent.config import AgentConfig
 from agent.handlers import Handlers
@@ -147,9 +147,9 @@ async def test_twenty_questions_to_a_slow_key_hold_up_no_other() -> None:
     async def sign(node: AgentNode) -> None:
         nonlocal recalled
         slow = [asyncio.create_task(asyncio.to_thread(answered.wait)) for _ in range(20)]
-        await asyncio.sleep(0.1)
+        await asyncio.sleep(0)  # Each task submits its call to the thread pool.
         try:
-            async with asyncio.timeout(10 * PATIENCE):
+            async with asyncio.timeout(TIMEOUT_S):
                 await asyncio.to_thread(node.connections.signer.read_signed_history, samples.OBSERVATION_SLOT)
             recalled = True
         finally:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 import samples
 from cerberus_server import API_KEY, MCL, PASSWORD, Cerberus, serving
+from closed_port import CLOSED_ADDRESS
 from web3signer_server import Web3Signer
 from web3signer_server import serving as serving_web3signer
 
@@ -132,7 +133,7 @@ async def test_an_operator_key_with_a_web3signer_signs_observations(folder: Path
     [
         ({"public_key": LOCAL.public_key(MCL).key_data.hex()}, Reason.SIGNER_REFUSED),
         ({"api_key_file": None}, Reason.SIGNER_REFUSED),
-        ({"address": "127.0.0.1:1"}, Reason.SIGNER_UNREACHABLE),
+        ({"address": CLOSED_ADDRESS}, Reason.SIGNER_UNREACHABLE),
     ],
 )
 async def test_an_agent_that_can_t_sign_does_not_start(

@@ -12,6 +12,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 from release_samples import release, source
+from waiting import on_virtual_time
 
 from agent.call_chains import CallChains
 from agent.chain_reads import MAX_READS, ChainReads
@@ -120,6 +121,7 @@ async def test_worker_reads_only_declared_chains_and_within_one_limit() -> None:
     assert raised.value.reason is Reason.TOO_MANY_READS
 
 
+@on_virtual_time
 async def test_handlers_that_wait_for_a_halted_chain_do_not_block_other_reads() -> None:
     halted, healthy = chain_of([400, 500]), chain_of([980, 990, 1_002])
     halted.block_at = searches = AsyncMock(wraps=halted.block_at)  # type: ignore[method-assign]
@@ -198,6 +200,7 @@ def test_build_records_the_chains_and_a_review_shows_them(tmp_path: Path) -> Non
     assert diff_bundles(old, new).chains.added == ("10", "8453")
 
 
+@on_virtual_time
 async def test_waiting_for_a_halted_chain_holds_no_shared_slot() -> None:
     pool, chains = SharedSlots(1), call_chains(chain_of([400, 500]))
     chains.source.until = loop_time() + 0.2

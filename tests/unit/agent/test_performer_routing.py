@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import samples
+from closed_port import CLOSED_ADDRESS, CLOSED_URL
 from performer_work import phase, task, word
 
 from agent.config import AgentConfig
@@ -85,7 +86,7 @@ async def one(ctx: Context) -> int:
 def settings(**code: Any) -> AgentConfig:
     return AgentConfig.model_validate(
         {
-            "chain": {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(samples.MACHINE)},
+            "chain": {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": str(samples.MACHINE)},
             "bus": {},
             "operator_key": {"file": "key"},
             "bls_key": {"keystore": "bls"},
@@ -104,7 +105,7 @@ def test_an_agent_without_any_code_is_refused() -> None:
 async def test_each_combination_opens_what_it_needs(tmp_path: Path) -> None:
     (tmp_path / "phases.py").write_text(PHASES)
     workflows = [f"{tmp_path / 'phases.py'}:wf"]
-    performer = {"address": "127.0.0.1:1"}
+    performer = {"address": CLOSED_ADDRESS}
     for code, expected in (
         ({"workflows": workflows}, "PythonPerformer"),
         ({"performer": performer}, "GrpcPerformer"),
@@ -119,7 +120,7 @@ async def test_two_that_would_answer_tasks_are_refused(tmp_path: Path) -> None:
     workflows = [f"{tmp_path / 'tasks.py'}:wf"]
     async with PythonPerformer.start(workflows, {}) as python:
         assert python.has_task_handler
-    config = settings(workflows=workflows, performer={"address": "127.0.0.1:1"})
+    config = settings(workflows=workflows, performer={"address": CLOSED_ADDRESS})
     with pytest.raises(BaseException) as caught:
         async with opening.open_performer(config, samples.OPERATORS[0]):
             pass

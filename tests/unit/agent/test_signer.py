@@ -21,6 +21,7 @@ from counting_key import CountingKey
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from waiting import eventually_blocking
 
 from agent.journal.port import JournalEntry
 from agent.journal.sqlite import Journal
@@ -126,8 +127,7 @@ def test_attestations_that_wait_together_take_one_commit_and_one_digest_a_slot(t
             recording = [
                 threads.submit(journal.record_attestation, one.digest, one.attestation) for one in wanted
             ]
-            while len(journal._queued) < len(wanted):
-                time.sleep(0.001)
+            eventually_blocking(lambda: len(journal._queued) >= len(wanted))
         recorded = [one.result() for one in recording]
         assert journal._generation == before + 1
     assert recorded[0] == recorded[4]
@@ -366,6 +366,7 @@ def test_after_kill_9_every_signature_that_left_the_process_is_in_the_journal(tm
         )
         assert child.stdout is not None
         first = child.stdout.readline()
+        # Real time: the kill must come at a random point of a write.
         time.sleep(chance.uniform(0.0, 0.1))
         child.send_signal(signal.SIGKILL)
         lines = [first, *child.stdout.read().splitlines()]

@@ -81,6 +81,7 @@ class SlowKey(CountingKey):
     """Leaves a second request time to pass the journal's checks."""
 
     def sign(self, digest: bytes) -> G1Point:
+        # Real time: the slow key is the injected fault.
         time.sleep(0.1)
         return CountingKey.sign(self, digest)
 

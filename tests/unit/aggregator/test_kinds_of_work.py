@@ -8,6 +8,7 @@ from itertools import pairwise
 from typing import Any
 
 from structlog.testing import capture_logs
+from waiting import eventually, on_virtual_time
 
 from aggregator.event_dispatcher import EventDispatcher
 from aggregator.leader_rotation import (
@@ -75,6 +76,7 @@ class ReceiptWork(Work[Receipt]):
         del self.receipts[one.execution]
 
 
+@on_virtual_time
 async def test_a_kind_of_work_is_a_class_of_thirty_lines() -> None:
     async with memory_network(steps) as network, asyncio.TaskGroup() as group:
         work = ReceiptWork(turns=LeaderRotation(ME, allowlist=(ME,)))
@@ -83,9 +85,7 @@ async def test_a_kind_of_work_is_a_class_of_thirty_lines() -> None:
         executions = [await network.execute(b"%d" % number) for number in range(3)]
         for execution in executions:
             await network.ended(execution)
-        async with asyncio.timeout(20):
-            while len(work.filed) < len(executions):
-                await asyncio.sleep(0.01)
+        await eventually(lambda: len(work.filed) >= len(executions))
         for task in tasks:
             task.cancel()
     assert sorted(work.filed) == sorted(executions)

@@ -4,6 +4,7 @@ import asyncio
 from typing import Any
 
 import samples
+from waiting import on_virtual_time
 
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import LeaderRotation
@@ -30,6 +31,7 @@ class OnePhase:
         raise AssertionError("unreachable")
 
 
+@on_virtual_time
 async def test_a_phase_that_a_reorg_closes_and_opens_again_is_worked_again() -> None:
     source: Any = OnePhase()
     nothing: Any = None

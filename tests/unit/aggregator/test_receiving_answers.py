@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from effort import PATIENCE
+from waiting import eventually, on_virtual_time
 
 from aggregator.leader_rotation import FailoverTracker
 from aggregator.metrics import AggregatorMetrics, operator_traffic_metrics
@@ -20,6 +20,7 @@ OPERATOR = Address(b"\xaa" * 20)
 SUBJECT = f"attest.{'11' * 20}-1.{'00' * 32}.0.{OPERATOR.hex()}"
 
 
+@on_virtual_time
 async def test_an_answer_that_is_too_long_is_not_read_and_each_operator_s_are_counted() -> None:
     bus = MemoryBus(MemoryHub())
     await bus.ensure_streams(STREAMS)
@@ -28,9 +29,7 @@ async def test_an_answer_that_is_too_long_is_not_read_and_each_operator_s_are_co
     receiving = asyncio.create_task(answers.receive_all())
     for size in (MAX_RESPONSE_BYTES + 1, MAX_RESPONSE_BYTES):
         await bus.publish(SUBJECT, bytes(size))
-    async with asyncio.timeout(10 * PATIENCE):
-        while answers.refused.total() < 2:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: answers.refused.total() >= 2)
     receiving.cancel()
     assert answers.refused == {Reason.OVERSIZED: 1, Reason.MALFORMED: 1}
     counted = {

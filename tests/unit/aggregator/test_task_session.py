@@ -9,8 +9,8 @@ import pytest
 import samples
 import task_samples
 from ecdsa_cases import ecdsa_table_of
-from effort import PATIENCE
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S
 
 from aggregator.attempt.events import (
     AttestationReceived,
@@ -219,7 +219,7 @@ async def test_who_answers_while_a_transaction_is_seen_through_is_late_and_not_s
     working = asyncio.create_task(driver.run())
     for number in range(3):
         answer(number)
-    await asyncio.wait_for(is_sent.wait(), 10 * PATIENCE)
+    await asyncio.wait_for(is_sent.wait(), TIMEOUT_S)
     driver.close()
     while driver.closed_at is None:
         await asyncio.sleep(0)

@@ -81,10 +81,10 @@ def test_what_is_no_key_is_refused_by_the_file_s_name_only(
 def test_a_keystore_that_asks_for_a_terabyte_is_refused_at_once(tmp_path: Path) -> None:
     bomb = json.loads(json.dumps(KEYSTORE))
     bomb["crypto"]["kdfparams"]["n"] = 2**40
-    started = time.monotonic()
+    started = time.process_time()
     with pytest.raises(ConfigError, match="memory"):
         load_account(written(tmp_path, json.dumps(bomb), "pass word"))
-    assert time.monotonic() - started < 5 * PATIENCE
+    assert time.process_time() - started < 5 * PATIENCE
 
 
 def test_files_that_cannot_be_read_are_named(tmp_path: Path) -> None:

@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 import pytest
-from effort import PATIENCE
+from closed_port import CLOSED_URL
+from waiting import TIMEOUT_S
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
@@ -56,10 +57,10 @@ class ForgetfulAnvil:
 @pytest.mark.parametrize("automine", [True, False])
 async def test_no_transaction_arrives_while_another_is_mined_at_once(automine: bool) -> None:
     anvil = ForgetfulAnvil(automine)
-    chain = DevelopmentChain("http://127.0.0.1:1", 31_337, (ADMIN,), cast(Rpc, anvil))
+    chain = DevelopmentChain(CLOSED_URL, 31_337, (ADMIN,), cast(Rpc, anvil))
     script = await DeploymentScript.for_account(chain, ADMIN)
     for _ in range(STEPS):
         script.deploy("TriggerConditions")
-    async with asyncio.timeout(5 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         await script.run()
     assert anvil.mined == [raw for _, raw in script.steps]

@@ -6,9 +6,9 @@ from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 
 import pytest
-from effort import PATIENCE
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.ecdsa import address_of
@@ -49,7 +49,6 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PhaseType
 
 ZERO = BlockNumber(0)
-TIMEOUT_S = 20.0 * PATIENCE
 POLL_S = 0.0
 """Loop time between two looks: none, so that a test waits for nothing."""
 

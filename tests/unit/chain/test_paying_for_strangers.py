@@ -26,7 +26,7 @@ OFFERED = GAS * 5 // 4 * 2_100_000_000
 """What one transaction can cost at most, at a base fee of a gwei."""
 COST = GAS * 1_100_000_000
 """What it does cost."""
-PATIENCE_S = 6.0
+FEE_BUMP_AFTER_S = 6.0
 
 
 def closing(number: int) -> CheckPhaseTimeout:
@@ -60,7 +60,7 @@ def played(
             model,  # type: ignore[arg-type]
             THIRD_PARTY,
             timeout_s=25.0,
-            nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, settle_s=3.0),
+            nonces=NonceTracker(fee_bump_after_s=FEE_BUMP_AFTER_S, settle_s=3.0),
             spending=SpendingLimits(max_fee_gwei=100, third_party_budget=Budget(limit)),
         )
         mining = asyncio.create_task(mine())
@@ -130,11 +130,11 @@ def test_a_free_transaction_that_gets_too_dear_is_cancelled_for_those_behind_it(
         behind = asyncio.create_task(sender.send(closing(2)))
         await asyncio.sleep(0.5)
         model.base_fee_wei = 10 * GWEI
-        await asyncio.sleep(PATIENCE_S + 3.0)
+        await asyncio.sleep(FEE_BUMP_AFTER_S + 3.0)
         await free
         assert model.pool[0].call == CallContract(THIRD_PARTY.address, b"")
         for _ in range(10):
-            await asyncio.sleep(PATIENCE_S)
+            await asyncio.sleep(FEE_BUMP_AFTER_S)
             model.mine()
         assert (await behind).succeeded
 

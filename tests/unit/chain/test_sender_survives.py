@@ -34,7 +34,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Rou
 
 CAP_GWEI = 100
 CALM_S = 600.0
-PATIENCE_S, LOOK_S, SETTLE_S, TIMEOUT_S = 6.0, 1.0, 3.0, 25.0
+FEE_BUMP_AFTER_S, LOOK_S, SETTLE_S, TIMEOUT_S = 6.0, 1.0, 3.0, 25.0
 ONCE = CheckPhaseTimeout(ExecutionId(b"\x01" * 32), PhaseIndex(0))
 CALLS: tuple[Call, ...] = (
     ExecuteWorkflow(WorkflowId(b"\x01" * 32), b"a"),
@@ -117,7 +117,7 @@ async def insist(sender: TransactionSender, call: Call, after_s: float) -> None:
 
 def impatient_sender(
     model: AccountModel,
-    fee_bump_after_s: float = PATIENCE_S,
+    fee_bump_after_s: float = FEE_BUMP_AFTER_S,
     timeout_s: float = TIMEOUT_S,
     budget: int | None = None,
 ) -> TransactionSender:
@@ -204,7 +204,7 @@ def test_a_stuck_transaction_is_raised_until_it_is_taken_up() -> None:
         await asyncio.sleep(0.5)
         first = model.pool[0].plan
         model.base_fee_wei = 10 * GWEI
-        await asyncio.sleep(PATIENCE_S + 2 * LOOK_S)
+        await asyncio.sleep(FEE_BUMP_AFTER_S + 2 * LOOK_S)
         second = model.pool[0].plan
         assert second.max_fee_per_gas_wei >= 2 * 10 * GWEI > first.max_fee_per_gas_wei
         assert second.max_priority_fee_per_gas_wei * 1_000 >= first.max_priority_fee_per_gas_wei * 1_125
@@ -250,7 +250,7 @@ def test_a_transaction_that_became_pointless_is_cancelled_if_another_waits_behin
         behind = asyncio.create_task(sender.send(CALLS[0]))
         await asyncio.sleep(0.5)
         model.decided.add(ONCE)
-        await asyncio.sleep(PATIENCE_S + 2 * LOOK_S)
+        await asyncio.sleep(FEE_BUMP_AFTER_S + 2 * LOOK_S)
         with pytest.raises(RevertedError) as refused:
             await pointless
         assert refused.value.reason is Reason.ALREADY_DECIDED
@@ -296,12 +296,12 @@ def test_a_certificate_that_was_just_mined_is_not_taken_for_pointless() -> None:
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         sending = asyncio.create_task(sender.send(ONCE))
-        await asyncio.sleep(PATIENCE_S + 0.3)
+        await asyncio.sleep(FEE_BUMP_AFTER_S + 0.3)
         model.mine()
         assert (await sending).succeeded
 
     for seed in range(8):
-        model = through([(PATIENCE_S + seed / 8, AccountModel.mine)], (0.0, 0.0, 0.0), seed)
+        model = through([(FEE_BUMP_AFTER_S + seed / 8, AccountModel.mine)], (0.0, 0.0, 0.0), seed)
         assert model.succeeded()[ONCE] == 1
     played(scenario)
 
@@ -510,7 +510,7 @@ def test_at_the_cap_it_goes_on_offering_what_it_may() -> None:
         await asyncio.sleep(0.5)
         model.losing = False
         model.occupy()
-        await asyncio.sleep(PATIENCE_S + 2 * LOOK_S)
+        await asyncio.sleep(FEE_BUMP_AFTER_S + 2 * LOOK_S)
         assert model.pool[0].call == ONCE, "its own offer, where the pool had another's"
         model.mine()
         assert (await sending).succeeded
@@ -618,7 +618,7 @@ def test_what_another_aggregator_has_in_the_pool_is_not_sent_again_unless_it_is_
                 await sender.send(ONCE)
             assert refused.value.reason is Reason.ALREADY_DECIDED
             assert model.offered == []
-            await asyncio.sleep(PATIENCE_S / 2)
+            await asyncio.sleep(FEE_BUMP_AFTER_S / 2)
         sending = asyncio.create_task(sender.send(ONCE))
         await asyncio.sleep(0.5)
         model.mine()

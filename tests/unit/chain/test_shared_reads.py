@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from waiting import on_virtual_time
 
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 
@@ -10,6 +11,7 @@ from hourglass.chain.endpoints.shared_reads import CoalescedReads
 @pytest.mark.parametrize(
     ("is_current", "answers"), [(False, ["old", "old", "old"]), (True, ["old", "old", "new"])]
 )
+@on_virtual_time
 async def test_who_needs_a_current_answer_joins_no_read_that_has_begun(
     is_current: bool, answers: list[str]
 ) -> None:

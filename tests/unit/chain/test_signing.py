@@ -5,9 +5,9 @@ import sys
 from dataclasses import replace
 
 import pytest
-from effort import PATIENCE
 from hypothesis import given
 from hypothesis import strategies as st
+from waiting import TIMEOUT_S
 
 from hourglass.chain.signature_checks import EthAccount, transaction_fields
 from hourglass.chain.transactions.encoding import signed_transaction
@@ -58,7 +58,5 @@ def test_loading_it_leaves_the_recursion_limit_alone(module: str) -> None:
         f"import {module}; assert sys.getrecursionlimit() == before;"
         "\ntry:\n    json.loads('[' * 200_000)\nexcept RecursionError:\n    print('refused')"
     )
-    finished = subprocess.run(
-        [sys.executable, "-c", code], capture_output=True, text=True, timeout=60 * PATIENCE
-    )
+    finished = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=TIMEOUT_S)
     assert finished.stdout == "refused\n", finished.stderr

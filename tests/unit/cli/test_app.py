@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from closed_port import CLOSED_ADDRESS
 
 from hourglass.cli.app import main
 
@@ -83,7 +84,7 @@ def test_errors_say_what_to_do_and_never_show_a_traceback(
 
     assert "start a local network with `hourglass dev`" in refused(2, "status", execution)
     chain = f"chain_id: 1, state_machine: '0x{'11' * 20}'"
-    network.write_text(f"chain: {{rpc_url: 'http://user:hunter2@127.0.0.1:1/key', {chain}}}\n")
+    network.write_text(f"chain: {{rpc_url: 'http://user:hunter2@{CLOSED_ADDRESS}/key', {chain}}}\n")
     unreachable = refused(3, "status", execution, "-n", str(network))
     assert "hunter2" not in unreachable
     assert "/key" not in unreachable

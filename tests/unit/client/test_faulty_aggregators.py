@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 import samples
 from aiohttp import web
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import TIMEOUT_S
 from web_server import listening
 
 from hourglass import Context, Workflow, key_id
@@ -90,11 +92,12 @@ async def test_a_redirect_is_refused_and_another_aggregator_is_read(monkeypatch:
         sources = SimpleNamespace(token=None, aggregators=[redirecting, honest])
         connection: Any = SimpleNamespace(chain=None, sources=sources)
         async with aclosing(streaming.verified_proofs(connection, registered, 0, b"")) as proofs:
-            assert await asyncio.wait_for(anext(proofs), 10) == proof
+            assert await asyncio.wait_for(anext(proofs), TIMEOUT_S) == proof
     assert not followed
 
 
 @pytest.mark.parametrize("keys", [["K0", "K1"], ["K0", "K1", "DELISTED"]])
+@on_virtual_time_with_http
 async def test_a_faster_aggregator_cannot_hide_keys(keys: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     workflow, tree = Workflow("perps"), KeyedTree.from_mapping({"K0": (1, 0), "K1": (2, 0)})
     signed = StreamValue(1, 1, tree.root, bytes(32), StreamFormat.KEYED)

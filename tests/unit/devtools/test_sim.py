@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from effort import PATIENCE
 from typer.testing import CliRunner
+from waiting import TIMEOUT_S
 
 from hourglass.cli.app import app
 
@@ -63,7 +63,7 @@ def test_ctrl_c_ends_many_seeds_at_once_too() -> None:
             assert many.stdout is not None
             assert many.stdout.readline() == "begun\n"
             os.killpg(many.pid, signal.SIGINT)
-            assert many.wait(10 * PATIENCE) == 130
+            assert many.wait(TIMEOUT_S) == 130
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(many.pid, signal.SIGKILL)
@@ -76,7 +76,7 @@ def test_its_processes_end_also_when_it_is_killed(before: str) -> None:
         assert many.stdout is not None
         assert many.stdout.readline() == "begun\n"
         many.kill()
-        many.communicate(timeout=20 * PATIENCE)  # Until none of them is left that could write there.
+        many.communicate(timeout=TIMEOUT_S)  # Until none of them is left that could write there.
     assert many.returncode == -signal.SIGKILL
 
 

@@ -191,10 +191,10 @@ def test_parameters_that_would_cost_too_much_are_refused_at_once(
     altered = copy.deepcopy(KEYSTORES[kind])
     crypto = altered["crypto"]
     (crypto["kdf"]["params"] if kind is Bn254Keystore.EIP2335 else crypto["kdfparams"]).update(parameters)
-    started = time.monotonic()
+    started = time.process_time()
     with pytest.raises(ConfigError, match=said):
         read_keystore(json.dumps(altered).encode(), "pw", MCL)
-    assert time.monotonic() - started < 5 * PATIENCE
+    assert time.process_time() - started < 5 * PATIENCE
 
 
 def pbkdf2(rounds: int, prf: str = "hmac-sha256") -> bytes:

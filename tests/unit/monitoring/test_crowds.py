@@ -7,13 +7,14 @@ from typing import Any, cast
 
 import pytest
 from aiohttp import ClientSession, ClientTimeout, web
+from waiting import TIMEOUT_S
 
 from hourglass.monitoring import status_server
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.event_loop import EventLoopLag
 from hourglass.monitoring.metrics import MetricsExporter
 
-MOST, CROWD, PATIENCE_S = 8, 50, 10.0
+MOST, CROWD = 8, 50
 NOTHING = cast(MetricsExporter, SimpleNamespace(render_text=None, lag=EventLoopLag()))
 
 
@@ -41,11 +42,11 @@ async def test_a_crowd_that_says_nothing_gives_way_and_a_probe_is_answered(
         crowd = [await asyncio.open_connection("127.0.0.1", port) for _ in range(CROWD)]
         crowd[-1][1].write(b"GET /livez HTTP/1.1\r\nHost: half a request")
         async with (
-            ClientSession(timeout=ClientTimeout(PATIENCE_S)) as probe,
+            ClientSession(timeout=ClientTimeout(TIMEOUT_S)) as probe,
             probe.get(f"http://127.0.0.1:{port}/livez") as answer,
         ):
             assert answer.status == 200
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             # One more than there is room for has come since: the probe.
             assert all([await is_closed(reader) for reader, _ in crowd[: CROWD - MOST + 1]])
         for _, writer in crowd:
@@ -58,7 +59,8 @@ async def take(request: web.Request) -> web.Response:
 
 
 async def test_a_node_that_stops_waits_for_no_visitor_who_takes_for_ever() -> None:
-    async with asyncio.timeout(PATIENCE_S):
+    # The limit must stay below aiohttp's default shutdown timeout of 60 s.
+    async with asyncio.timeout(50):
         async with status_server.serve_status_api(
             Node(), NOTHING, ApiConfig(port=0), [web.post("/form", take)]
         ) as port:
@@ -73,7 +75,7 @@ async def test_a_node_that_stops_waits_for_no_visitor_who_takes_for_ever() -> No
 async def test_a_crowd_that_sends_much_fills_no_memory() -> None:
     async with (
         status_server.serve_status_api(Node(), NOTHING, ApiConfig(port=0), [web.post("/form", take)]) as port,
-        ClientSession(timeout=ClientTimeout(PATIENCE_S)) as visitor,
+        ClientSession(timeout=ClientTimeout(TIMEOUT_S)) as visitor,
     ):
         for size, status in ((1_000, 200), (100_000, 413)):
             async with visitor.post(f"http://127.0.0.1:{port}/form", data=bytes(size)) as answer:

@@ -3,6 +3,8 @@
 import asyncio
 import time
 
+from waiting import eventually
+
 from hourglass.monitoring.event_loop import INTERVAL_S, WINDOW_S, EventLoopLag
 
 
@@ -10,9 +12,10 @@ async def test_a_task_that_stops_the_loop_is_measured() -> None:
     lag, stop_s = EventLoopLag(), 0.3
     assert lag.max_lag_s is None
     with lag.measure_lag():
-        await asyncio.sleep(2 * INTERVAL_S)
+        await asyncio.sleep(0)  # The measuring task starts its first interval.
+        # Real time: blocking the loop is the injected fault.
         time.sleep(stop_s)  # noqa: ASYNC251
-        await asyncio.sleep(2 * INTERVAL_S)
+        await eventually(lambda: lag.max_lag_s >= stop_s - INTERVAL_S, "a sample of the stop")
     assert lag.max_lag_s is not None
     assert lag.max_lag_s >= stop_s - INTERVAL_S
 

@@ -4,9 +4,12 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from closed_port import CLOSED_URL
 from pydantic import ValidationError
+from simulation.virtual_http import on_virtual_time_with_http
 from structlog.testing import capture_logs
 from trace_collector import collecting
+from waiting import eventually
 
 from hourglass.errors import ConfigError
 from hourglass.monitoring import otlp
@@ -68,11 +71,12 @@ async def test_headers_that_are_none_are_refused_without_being_shown(tmp_path: P
     file = tmp_path / "headers"
     file.write_text("s3cret")
     with pytest.raises(ConfigError) as caught:
-        OtlpTracer(TracingConfig(endpoint="http://127.0.0.1:1", headers_file=file), "agent", "0x07")
+        OtlpTracer(TracingConfig(endpoint=CLOSED_URL, headers_file=file), "agent", "0x07")
     assert caught.value.reason is Reason.KEY_UNUSABLE
     assert "s3cret" not in str(caught.value)
 
 
+@on_virtual_time_with_http
 async def test_a_collector_that_refuses_is_named_once_with_its_answer_and_once_when_it_is_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -103,21 +107,20 @@ async def test_what_a_collector_could_not_take_waits_and_of_too_much_the_oldest_
         async with open_tracer(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
             for number in range(11):
                 tell(tracer, str(number))
-            while len(collector.headers) < 2:
-                await asyncio.sleep(0.01)
+            await eventually(lambda: len(collector.headers) >= 2)
             collector.status = 200
             await collector.until("10")
         assert [one.name for one in collector.spans] == [str(number) for number in range(3, 11)]
 
 
+@on_virtual_time_with_http
 async def test_a_collector_is_left_alone_for_as_long_as_it_says(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(otlp, "EXPORT_INTERVAL_S", 0.005)
     async with collecting() as collector:
         collector.status, collector.retry_after = 429, "1"
         async with open_tracer(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
             tell(tracer, "kept")
-            while not collector.headers:
-                await asyncio.sleep(0.01)
+            await eventually(lambda: collector.headers)
             collector.status, asked_at = 200, asyncio.get_running_loop().time()
             await collector.until("kept")
             assert asyncio.get_running_loop().time() - asked_at > 0.9
@@ -133,8 +136,7 @@ async def test_a_batch_that_otlp_forbids_to_send_again_does_not_keep_the_others(
         collector.status = status
         async with open_tracer(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
             tell(tracer, "wrong")
-            while not collector.headers:
-                await asyncio.sleep(0.01)
+            await eventually(lambda: collector.headers)
             collector.status = 200
             tell(tracer, "right")
             await collector.until("right")
@@ -143,7 +145,7 @@ async def test_a_batch_that_otlp_forbids_to_send_again_does_not_keep_the_others(
 
 async def test_nodes_of_the_same_ratio_tell_of_the_same_executions() -> None:
     executions = [ExecutionId(bytes(8) + number.to_bytes(1, "big") * 24) for number in range(256)]
-    config = TracingConfig(endpoint="http://127.0.0.1:1", sample_ratio=0.25)
+    config = TracingConfig(endpoint=CLOSED_URL, sample_ratio=0.25)
     chosen = []
     for name in ("0x01", "0x02"):
         async with open_tracer(config, "agent", name) as tracer:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import samples
 from aiohttp import web
+from closed_port import CLOSED_URL
 from participation_cases import answer
 from samples import (
     DEADLINE,
@@ -25,6 +26,7 @@ from samples import (
     request,
     streaming,
 )
+from simulation.virtual_http import on_virtual_time_with_http
 from web_server import listening
 
 from hourglass.chain.config import ChainConfig
@@ -54,7 +56,7 @@ from messages.subjects import (
 )
 from messages.wire import Message, encode
 
-CHAIN = ChainConfig(rpc_url="http://127.0.0.1:1", chain_id=1, state_machine=str(MACHINE))
+CHAIN = ChainConfig(rpc_url=CLOSED_URL, chain_id=1, state_machine=str(MACHINE))
 OPEN = samples.attempt(phase=phase(name="agree"))
 
 
@@ -95,13 +97,11 @@ async def test_an_aggregator_that_has_forgotten_hides_none_that_remembers() -> N
         assert await asyncio.to_thread(fetch_phase_reports, network, EXECUTION) == [{"phase": 0}]
 
 
-async def test_an_overloaded_aggregator_is_waited_for_and_a_failing_one_is_reported(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(status_client, "API_TIMEOUT_S", 1.0)
+@on_virtual_time_with_http
+async def test_an_overloaded_aggregator_is_waited_for_and_a_failing_one_is_reported() -> None:
 
     async def late(_: web.Request) -> web.Response:
-        await asyncio.sleep(1.2)
+        await asyncio.sleep(status_client.API_TIMEOUT_S + 0.2)
         return web.json_response({"phases": [{"phase": 0}]})
 
     async def refuse(_: web.Request) -> web.Response:
@@ -125,7 +125,7 @@ async def test_a_hung_aggregator_gets_the_long_wait_only_once(monkeypatch: pytes
         return next(responses)
 
     monkeypatch.setattr("hourglass.records.sources.fetch_phases", fetch_phases)
-    sources = Sources(["http://127.0.0.1:1"])
+    sources = Sources([CLOSED_URL])
     for _ in range(4):
         await sources.fetch_snapshots(EXECUTION)
     assert long_waits == [True, False, False, True]

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import aiohttp
 import pytest
+from waiting import TIMEOUT_S
 
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.runtime.bounded_connector import MAX_RESPONSES, bounded_tls_context
@@ -39,7 +40,7 @@ class Server:
     async def running(self, tls: ssl.SSLContext | None = None) -> AsyncIterator["Server"]:
         async with (
             await asyncio.start_server(self.handle, "127.0.0.1", 0, ssl=tls) as listener,
-            asyncio.timeout(60),
+            asyncio.timeout(TIMEOUT_S),
         ):
             self.url = f"{'https' if tls else 'http'}://localhost:{listener.sockets[0].getsockname()[1]}/"
             yield self

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
+from waiting import TIMEOUT_S, eventually
 
 from agent.config import SignerConfig
 from agent.signer.keys import open_keys
@@ -24,7 +25,6 @@ from hourglass.secrets import slow_keystores
 
 QUICK = 16
 SALT, IV = bytes(32), bytes(16)
-WAITS_S = 60.0
 
 
 @pytest.fixture
@@ -42,7 +42,7 @@ def told(keys: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> Semaphore:
     scrypt, told = encryption._scrypt, Semaphore(0)
 
     def slowly(*given: Any) -> bytes:
-        assert told.acquire(timeout=WAITS_S), "nobody was told, or could work meanwhile"
+        assert told.acquire(timeout=TIMEOUT_S), "nobody was told, or could work meanwhile"
         return scrypt(*given)
 
     monkeypatch.setattr(encryption, "_scrypt", slowly)
@@ -68,8 +68,7 @@ async def test_a_node_works_on_while_a_keystore_is_opened_and_logs_why_it_takes_
 
     async def work(logs: list[Any]) -> None:
         for number in (1, 2):
-            while len(logs) < number:
-                await asyncio.sleep(0.001)
+            await eventually(lambda number=number: len(logs) >= number)
             told.release()
 
     with capture_logs() as logs:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from aiohttp import web
+from closed_port import CLOSED_URL
 from web_server import listening
 
 from hourglass.chain.config import ChainConfig
@@ -142,7 +143,7 @@ async def test_an_endpoint_s_password_lets_in_and_is_never_shown() -> None:
 
 
 async def test_without_an_answer_from_the_chain_the_whole_id_is_asked_for() -> None:
-    chain = ChainConfig(rpc_url="http://127.0.0.1:1", chain_id=1, state_machine=MACHINE)
+    chain = ChainConfig(rpc_url=CLOSED_URL, chain_id=1, state_machine=MACHINE)
     assert "could not resolve the execution id prefix '0xabcd'" in await known_refusal(chain)
 
 

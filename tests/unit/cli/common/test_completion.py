@@ -13,6 +13,7 @@ from threading import Thread
 
 import pytest
 import typer
+from closed_port import CLOSED_URL
 from commands import run
 from shell_completion import completed
 
@@ -20,9 +21,9 @@ from hourglass.cli.app import app
 from hourglass.cli.commands import COMMANDS
 from hourglass.cli.common.completion import EXECUTION_STARTED_EVENT
 
-NETWORK = """
-chain: {rpc_url: "http://127.0.0.1:1", chain_id: 1, state_machine: "0x1111111111111111111111111111111111111111"}
-names: {"0x2222222222222222222222222222222222222222": anna, "0x3333333333333333333333333333333333333333": bert}
+NETWORK = f"""
+chain: {{rpc_url: "{CLOSED_URL}", chain_id: 1, state_machine: "0x1111111111111111111111111111111111111111"}}
+names: {{"0x2222222222222222222222222222222222222222": anna, "0x3333333333333333333333333333333333333333": bert}}
 """
 SLOW = {"web3", "eth_abi", "nats", "grpc", "aiohttp", "structlog", "mclbn256", "py_ecc"}
 
@@ -94,7 +95,7 @@ def test_completion_queries_only_explicit_or_trusted_networks(near: Path) -> Non
     execution = "0x" + "ab" * 32
     with chain_with(execution) as (url, asked):
         network = near / ".hourglass" / "network.yaml"
-        network.write_text(NETWORK.replace("http://127.0.0.1:1", url))
+        network.write_text(NETWORK.replace(CLOSED_URL, url))
         mine = {"XDG_CONFIG_HOME": str(near / "settings")}
         assert completed("status", "0x", cwd=near, **mine) == []
         assert asked == []

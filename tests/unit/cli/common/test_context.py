@@ -6,12 +6,13 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+from closed_port import CLOSED_URL
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.context import AccountContext, Context, wrap_command
 from hourglass.errors import ConfigError
 
-TEXT = "chain: {rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x" + "11" * 20 + "'}\n"
+TEXT = f"chain: {{rpc_url: '{CLOSED_URL}', chain_id: 7, state_machine: '0x{'11' * 20}'}}\n"
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from closed_port import CLOSED_URL
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.cli.common.network import (
@@ -26,7 +27,7 @@ from hourglass.settings.model_fields import (
 )
 from hourglass.testing.local_network import temporary_folder
 
-TEXT = "chain: {rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x" + "11" * 20 + "'}\n"
+TEXT = f"chain: {{rpc_url: '{CLOSED_URL}', chain_id: 7, state_machine: '0x{'11' * 20}'}}\n"
 OPERATOR = "0x3DC1ba7419117Ccb4ACD3ebF774Ca0c7ECE66Baa"
 OWN, OTHER = b"\x01" * 32, b"\x02" * 32
 

@@ -12,8 +12,8 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from effort import PATIENCE
 from rich.console import Console
+from waiting import TIMEOUT_S
 
 from hourglass.cli.common import progress
 from hourglass.cli.common import screen as screens
@@ -102,7 +102,7 @@ def test_a_command_shows_it_on_the_terminal_and_writes_json_that_nothing_disturb
     ) as command:
         os.close(its_end)
         seen = _everything(terminal)
-        said, _ = command.communicate(timeout=60 * PATIENCE)
+        said, _ = command.communicate(timeout=TIMEOUT_S)
     assert json.loads(said)["keystore"] == "key.json"
     assert "Encrypting the key …" in seen
     assert seen.endswith("\x1b[2K"), "its line is erased"

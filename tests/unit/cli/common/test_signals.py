@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 
 from hourglass.cli.common import signals
 from hourglass.cli.common.signals import ShutdownRequest, run_until_signal
@@ -30,7 +30,7 @@ def terminal() -> Iterator[None]:
 
 async def told_to_stop() -> None:
     os.kill(os.getpid(), signal.SIGTERM)
-    await asyncio.sleep(3_600)
+    await asyncio.Event().wait()
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
@@ -40,7 +40,7 @@ async def test_a_node_that_is_told_to_stop_or_loses_its_terminal_cleans_up_and_e
     async def node() -> None:
         try:
             os.kill(os.getpid(), number)
-            await asyncio.sleep(3_600)
+            await asyncio.Event().wait()
         finally:
             await asyncio.sleep(0)
             cleaned.append("socket")
@@ -74,10 +74,10 @@ async def test_a_task_that_swallows_a_cancellation_does_not_keep_its_node_alive(
     async def stubborn() -> None:
         for number in range(3):
             try:
-                await asyncio.sleep(3_600)
+                await asyncio.Event().wait()
             except asyncio.CancelledError:
                 swallowed.append(number)
-        await asyncio.sleep(3_600)
+        await asyncio.Event().wait()
 
     async def node() -> None:
         async with asyncio.TaskGroup() as group:
@@ -85,7 +85,7 @@ async def test_a_task_that_swallows_a_cancellation_does_not_keep_its_node_alive(
             await asyncio.sleep(0)
             await told_to_stop()
 
-    async with asyncio.timeout(10 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         await run_until_signal(node())
     assert swallowed == [0, 1, 2]
 
@@ -99,9 +99,9 @@ async def test_a_node_that_swallows_its_own_cancellation_ends_all_the_same(
     async def node() -> None:
         with suppress(asyncio.CancelledError):
             await told_to_stop()
-        await asyncio.sleep(3_600)
+        await asyncio.Event().wait()
 
-    async with asyncio.timeout(10 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         await run_until_signal(node())
 
 
@@ -114,7 +114,7 @@ async def test_a_node_s_own_error_is_nobody_s_to_hide() -> None:
 
 
 async def test_a_node_that_can_finish_is_asked_to_and_ends_by_itself() -> None:
-    stop = ShutdownRequest(grace_s=60)
+    stop = ShutdownRequest(grace_s=2 * TIMEOUT_S)
     ended: list[str] = []
 
     async def node() -> None:
@@ -123,14 +123,14 @@ async def test_a_node_that_can_finish_is_asked_to_and_ends_by_itself() -> None:
         await asyncio.sleep(0)
         ended.append("by itself")
 
-    async with asyncio.timeout(10 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         await run_until_signal(node(), stop=stop)
     assert ended == ["by itself"]
 
 
 @pytest.mark.parametrize("told", [1, 2])
 async def test_a_node_that_finishes_is_cancelled_when_its_time_is_up_or_when_told_twice(told: int) -> None:
-    stop = ShutdownRequest(grace_s=0.01 if told == 1 else 60)
+    stop = ShutdownRequest(grace_s=0.01 if told == 1 else 2 * TIMEOUT_S)
     cancelled: list[bool] = []
 
     async def node() -> None:
@@ -138,12 +138,12 @@ async def test_a_node_that_finishes_is_cancelled_when_its_time_is_up_or_when_tol
             os.kill(os.getpid(), signal.SIGTERM)
             await stop.requested.wait()
         try:
-            await asyncio.sleep(3_600)
+            await asyncio.Event().wait()
         except asyncio.CancelledError:
             cancelled.append(True)
             raise
 
-    async with asyncio.timeout(10 * PATIENCE):
+    async with asyncio.timeout(TIMEOUT_S):
         await run_until_signal(node(), stop=stop)
     assert cancelled == [True]
 

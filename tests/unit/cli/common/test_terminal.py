@@ -8,10 +8,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from effort import PATIENCE
 from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
+from waiting import TIMEOUT_S
 
 from hourglass.cli.common.screen import Screen, out, parse_markup
 
@@ -52,7 +52,7 @@ def test_text_like_markup_is_shown_as_it_is(capsys: pytest.CaptureFixture[str]) 
 def test_nor_is_it_in_a_node_s_log() -> None:
     ours, its = pty.openpty()
     with os.fdopen(ours, "rb", buffering=0) as terminal:
-        subprocess.run([sys.executable, "-c", NODE], stderr=its, check=True, timeout=60 * PATIENCE)
+        subprocess.run([sys.executable, "-c", NODE], stderr=its, check=True, timeout=TIMEOUT_S)
         os.close(its)
         line = terminal.read(4_096)
     assert "a\N{REPLACEMENT CHARACTER}[2Jb".encode() in line
@@ -65,6 +65,6 @@ def test_a_terminal_that_lacks_a_character_shows_a_similar_one(encoding: str) ->
         env={**os.environ, "PYTHONIOENCODING": encoding},
         capture_output=True,
         check=True,
-        timeout=60 * PATIENCE,
+        timeout=TIMEOUT_S,
     )
     assert "+ The contract would accept it." in told.stdout.decode(encoding)

@@ -3,11 +3,12 @@
 from pathlib import Path
 
 import pytest
+from closed_port import CLOSED_URL
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
 
-NETWORK = "chain: {rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x" + "11" * 20 + "'}\n"
+NETWORK = f"chain: {{rpc_url: '{CLOSED_URL}', chain_id: 7, state_machine: '0x{'11' * 20}'}}\n"
 
 
 @pytest.mark.parametrize(

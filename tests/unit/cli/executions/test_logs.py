@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 
 TALKER = """
 import resource
@@ -28,7 +28,7 @@ def test_a_full_disk_under_its_log_does_not_end_a_node(tmp_path: Path) -> None:
     path = tmp_path / "log.jsonl"
     with path.open("wb") as file:
         done = subprocess.run(
-            [sys.executable, "-c", TALKER], stdout=subprocess.PIPE, stderr=file, timeout=60 * PATIENCE
+            [sys.executable, "-c", TALKER], stdout=subprocess.PIPE, stderr=file, timeout=TIMEOUT_S
         )
     assert (done.returncode, done.stdout) == (0, b"went on\n")
     assert json.loads(path.read_text("utf-8").splitlines()[-1])["event"] == "there is room again"

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from waiting import on_virtual_time
 
 from agent.performers.code_files import NOT_RELOADED, RELOADED
 from hourglass.cli.local import code_changes as dev_edits
@@ -34,6 +35,7 @@ class Operators:
                 log.write(json.dumps(line) + "\n")
 
 
+@on_virtual_time
 async def test_an_edit_is_told_once_and_when_every_running_operator_has_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

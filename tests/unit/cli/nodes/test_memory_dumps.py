@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 import pytest
-from effort import PATIENCE
+from waiting import TIMEOUT_S
 
 CHILD = """
 import ctypes, resource, subprocess, sys
@@ -19,6 +19,6 @@ print(subprocess.run([sys.executable, "-c", "print('alive')"], capture_output=Tr
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux can be asked")
 def test_no_core_is_dumped_nobody_else_reads_it_and_children_run_all_the_same() -> None:
     done = subprocess.run(
-        [sys.executable, "-c", CHILD], capture_output=True, text=True, timeout=30 * PATIENCE, check=True
+        [sys.executable, "-c", CHILD], capture_output=True, text=True, timeout=TIMEOUT_S, check=True
     )
     assert done.stdout.split() == ["0", "0", "0", "alive"]

@@ -5,6 +5,7 @@ from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
+from closed_port import CLOSED_URL
 from commands import refusal, run
 from participation_cases import IN_TIME, REQUEST, answer, attempt, judged, ms, refused
 from samples import MACHINE, OPERATORS
@@ -91,7 +92,7 @@ def test_one_by_one_only_what_lowers_a_score_is_listed(
     )
     # The runner's streams are closed behind it, and other tests log, too.
     monkeypatch.setattr("hourglass.cli.operators.score.set_up_lazy_logs", lambda _: None)
-    chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(MACHINE)}
+    chain = {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": str(MACHINE)}
     (tmp_path / "network.yaml").write_text(json.dumps({"chain": chain}))
     arguments = ["operator", "score", "--each", "--network", str(tmp_path / "network.yaml"), "-o", "json"]
     listed = json.loads(CliRunner().invoke(app, arguments).stdout)
@@ -99,7 +100,7 @@ def test_one_by_one_only_what_lowers_a_score_is_listed(
 
 
 def test_of_several_records_the_one_that_is_none_is_named(tmp_path: Path) -> None:
-    chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(MACHINE)}
+    chain = {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": str(MACHINE)}
     (tmp_path / "network.yaml").write_text(json.dumps({"chain": chain}))
     (tmp_path / "mine.jsonl").write_text("")
     (tmp_path / "theirs.jsonl").write_text("not a record\n")

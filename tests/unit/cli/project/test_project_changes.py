@@ -7,6 +7,7 @@ from typing import Any, cast
 from unittest.mock import AsyncMock
 
 import pytest
+from waiting import eventually, on_virtual_time
 
 from hourglass.chain.builds import Build
 from hourglass.chain.create2 import compute_create2_address
@@ -73,6 +74,7 @@ def test_a_real_contract_is_not_compared_with_its_stand_in(project: Path) -> Non
         assert changed_contracts(project, chain_id, NAMED).keys() == named
 
 
+@on_virtual_time
 async def test_a_running_network_says_what_to_compile_and_to_restart(
     project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -83,9 +85,7 @@ async def test_a_running_network_says_what_to_compile_and_to_restart(
     telling = asyncio.create_task(LocalProject(project, said.append).watch_contracts(network))
 
     async def told() -> str:
-        async with asyncio.timeout(20):
-            while not said:
-                await asyncio.sleep(0.01)
+        await eventually(lambda: said)
         return said.pop()
 
     await asyncio.sleep(0.1)

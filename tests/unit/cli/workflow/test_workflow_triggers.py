@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from closed_port import CLOSED_URL
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
@@ -17,7 +18,7 @@ def network(tmp_path: Path) -> str:
     (tmp_path / "key").write_text("11" * 32, "utf-8")
     path = tmp_path / "network.yaml"
     path.write_text(
-        f"chain: {{rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x{'11' * 20}'}}\n"
+        f"chain: {{rpc_url: '{CLOSED_URL}', chain_id: 7, state_machine: '0x{'11' * 20}'}}\n"
         f"key: {{file: {tmp_path / 'key'}}}\n",
         "utf-8",
     )

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from closed_port import CLOSED_URL
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
@@ -81,7 +82,7 @@ def test_registering_tells_the_same_warnings_before_it_asks_for_an_account(autho
     path, network = author.folder / "module.py", author.folder / "network.yaml"
     path.write_text(HEAD + ODD, "utf-8")
     machine = "0x" + "11" * 20
-    network.write_text(f"chain: {{rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '{machine}'}}")
+    network.write_text(f"chain: {{rpc_url: '{CLOSED_URL}', chain_id: 7, state_machine: '{machine}'}}")
     result = CliRunner().invoke(app, ["workflow", "register", str(path), "-n", str(network)])
     told = " ".join(result.stderr.split())
     assert "! phase 'gate': Its threshold is none: any single operator with stake can decide" in told

@@ -8,6 +8,7 @@ from typing import Any, cast
 
 import pytest
 import structlog
+from waiting import on_virtual_time
 
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from hourglass.chain.authorization import Authorization
@@ -207,6 +208,7 @@ def test_what_cannot_be_started_is_tried_again_ever_later_and_seen() -> None:
     assert (shown.stands.workflow, shown.error) == ("service", "DepositTooSmall(5, 0)")
 
 
+@on_virtual_time
 async def test_a_schedule_with_something_due_is_asked_once_for_each_block() -> None:
     contract, number = Contract([timed(due_at=None)]), 0
 
