@@ -267,7 +267,7 @@ async def test_a_stream_tells_since_when_it_has_forgotten_nothing(server: Server
 async def test_a_stream_of_a_server_that_is_away_cannot_be_read(server: Server) -> None:
     bus = await ready(server)
     await server.down()
-    with pytest.raises(BusError) as caught:
+    with pytest.raises(BusError) as caught, publish_timeout(bus, 1.0):
         _ = [kept async for kept in bus.read(STREAM.name, ("work.>",))]
     assert caught.value.reason is Reason.BUS_UNREACHABLE
 

@@ -18,6 +18,7 @@ from secured_bus import (
     hearing,
     next_of,
     observer,
+    publish_timeout,
     request,
     secured_bus,
     site,
@@ -107,7 +108,7 @@ async def test_a_site_whose_link_was_gone_goes_on_when_it_is_back(sites: Sites) 
         await sites.asking.publish(request(), b"before")
         await next_of(requests)
         await sites.bus.server.kill()
-        with pytest.raises(BusError) as caught:
+        with pytest.raises(BusError) as caught, publish_timeout(sites.alice, 2.0):
             await sites.alice.publish(answer(ALICE), b"into the void")
         assert caught.value.reason is Reason.BUS_UNREACHABLE
         await sites.bus.server.start_process()

@@ -20,6 +20,7 @@ from secured_bus import (
     hearing,
     next_of,
     observer,
+    publish_timeout,
     request,
     secured_bus,
     site,
@@ -174,10 +175,10 @@ async def test_an_operator_says_nothing_longer_than_an_answer(bus: SecuredBus) -
     asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE))
     await asking.ensure_streams(STREAMS)
     await alice.publish(answer(ALICE), bytes(MAX_RESPONSE_BYTES))
-    with pytest.raises(BusError):
+    with pytest.raises(BusError), publish_timeout(alice, 2.0):
         await alice.publish(answer(ALICE), bytes(MAX_MESSAGE_BYTES))
     await asking.publish(request(), bytes(MAX_MESSAGE_BYTES))
-    assert "maximum payload exceeded" in bus.server.log.read_text()
+    await eventually(lambda: "maximum payload exceeded" in bus.server.log.read_text())
 
 
 async def test_an_operator_s_connection_has_few_subscriptions(bus: SecuredBus) -> None:
@@ -450,7 +451,8 @@ async def test_operators_wait_for_a_wiped_bus_until_an_aggregator_has_made_it_ag
         await bus.server.kill()
         bus.server.delete_store()
         await bus.server.start_process()
-        error = await refusal(alice.publish(answer(ALICE), b"too early"))
+        with publish_timeout(alice, 5.0):
+            error = await refusal(alice.publish(answer(ALICE), b"too early"))
         assert error.reason is Reason.BUS_UNREACHABLE
         await asking.publish(request(), b"after")
         assert await next_of(requests) == (request(), b"after")

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from effort import PATIENCE
 from secured_bus import (
     AGGREGATOR,
     ALICE,
@@ -19,6 +20,7 @@ from secured_bus import (
     answer,
     hearing,
     next_of,
+    publish_timeout,
     request,
     secured_bus,
 )
@@ -140,7 +142,7 @@ async def test_on_a_default_bus_only_the_first_aggregator_creates_a_lost_stream(
     first, second = (aggregator(*each) for each in rights.items())
     async with secured_bus(tmp_path, agent(ALICE), first, second) as bus:
         harmful, other = replace(RESPONSES, max_message_bytes=1, in_memory=False), await bus.connect(second)
-        with pytest.raises(BusError, match="does not exist yet"):
+        with pytest.raises(BusError, match="does not exist yet"), publish_timeout(other, 5.0 * PATIENCE):
             await other.ensure_streams((harmful,))
         await (await bus.connect(first)).ensure_streams(STREAMS)
         await (await bus.connect(second)).ensure_streams(STREAMS)
@@ -169,7 +171,7 @@ async def test_a_denied_update_does_not_keep_an_aggregator_from_creating_another
 
 async def test_beside_an_administrator_an_aggregator_waits_for_the_streams(bus: SecuredBus) -> None:
     node = await bus.connect(PLAIN)
-    with pytest.raises(BusError) as caught:
+    with pytest.raises(BusError) as caught, publish_timeout(node, 2.0):
         await node.ensure_streams(STREAMS)
     assert caught.value.reason is Reason.BUS_UNREACHABLE
     await node.try_recreate_streams()

@@ -1,16 +1,15 @@
 """`hourglass doctor` on a running network: a healthy node is an A, and whatever is wrong is named with its remedy."""
 
 import asyncio
-import atexit
 import json
-import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 import pytest_asyncio
 import yaml
+from closed_port import CLOSED_ADDRESS
 from commands import run
 from faulty_endpoint import faulty_endpoint
 
@@ -19,6 +18,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.settings_models import NodeType, load_settings_model
+from hourglass.cli.doctor import handlers, sandbox
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
@@ -31,11 +31,6 @@ pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)
 EXAMPLES = Path(__file__).parents[3] / "examples"
 ORACLE = f"{EXAMPLES}/price_agreement/workflow.py:oracle"
 OTHER = f"{EXAMPLES}/price_oracle/workflow.py:oracle"
-CLOSED_PORT = socket.socket()
-"""Bound but not listening: it refuses connections, and no other program can take the port."""
-CLOSED_PORT.bind(("127.0.0.1", 0))
-atexit.register(CLOSED_PORT.close)
-NOWHERE = f"127.0.0.1:{CLOSED_PORT.getsockname()[1]}"
 Change = Callable[[dict[str, Any], Path], None]
 """Of a node's settings, as its file has them; with the folder of the network."""
 
@@ -48,6 +43,26 @@ async def network() -> AsyncIterator[LocalNetwork]:
             sender = TransactionSender(chain, running.deployment.admin)
             await sender.send(RegisterWorkflow(load_workflow(ORACLE).compile()))
         yield running
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _probe_the_machine_once() -> Iterator[None]:
+    """Reuse a successful probe that takes no settings, because each one starts an interpreter."""
+
+    def once(probe: Callable[[], Awaitable[Any]]) -> Callable[[], Awaitable[Any]]:
+        results: list[Any] = []
+
+        async def cached() -> Any:
+            if not results:
+                results.append(await probe())
+            return results[0]
+
+        return cached
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sandbox, "probe_sandbox", once(sandbox.probe_sandbox))
+        patch.setattr(handlers, "probe_host", once(handlers.probe_host))
+        yield
 
 
 async def examined(
@@ -200,11 +215,11 @@ def other_chain(settings: dict[str, Any], _: Path) -> None:
 
 
 def no_endpoint(settings: dict[str, Any], _: Path) -> None:
-    settings["chain"]["rpc_url"] = f"http://{NOWHERE}"
+    settings["chain"]["rpc_url"] = f"http://{CLOSED_ADDRESS}"
 
 
 def dead_fallback(settings: dict[str, Any], _: Path) -> None:
-    settings["chain"]["fallback_rpc_urls"] = [f"http://{NOWHERE}"]
+    settings["chain"]["fallback_rpc_urls"] = [f"http://{CLOSED_ADDRESS}"]
 
 
 def no_headers(settings: dict[str, Any], folder: Path) -> None:
@@ -224,11 +239,11 @@ def no_schedules(settings: dict[str, Any], _: Path) -> None:
 
 
 def dead_core_endpoint(settings: dict[str, Any], _: Path) -> None:
-    settings["chain"]["eigenlayer"] = {"rpc_url": f"http://{NOWHERE}"}
+    settings["chain"]["eigenlayer"] = {"rpc_url": f"http://{CLOSED_ADDRESS}"}
 
 
 def no_bus(settings: dict[str, Any], _: Path) -> None:
-    settings["bus"]["url"] = f"tls://{NOWHERE}"
+    settings["bus"]["url"] = f"tls://{CLOSED_ADDRESS}"
     settings["bus"]["connect_timeout_s"] = 0.5
 
 
@@ -266,7 +281,7 @@ def missing_workflow(settings: dict[str, Any], _: Path) -> None:
 
 
 def dead_performer(settings: dict[str, Any], _: Path) -> None:
-    settings["performer"] = {"address": NOWHERE}
+    settings["performer"] = {"address": CLOSED_ADDRESS}
 
 
 def no_folder(settings: dict[str, Any], folder: Path) -> None:

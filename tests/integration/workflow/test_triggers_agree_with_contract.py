@@ -9,13 +9,12 @@ from importlib import resources
 from random import Random
 
 import pytest
-from shared_chain import SharedChain
 from trigger_cases import DEPENDENCIES, TriggerCases
 
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.testing.anvil import Anvil
 from hourglass.workflow.trigger_conditions import Always, TriggerConditionType, TriggerError
 from hourglass.workflow.trigger_encoding import decode, encode
 from hourglass.workflow.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
@@ -38,7 +37,7 @@ RULES = {one["name"] for one in ABI["abi"] if one["type"] == "error"} - {
 class Contract:
     """`TriggerConditions` on a real chain. Its answers are booleans, or the names of its errors."""
 
-    def __init__(self, anvil: DevelopmentChain, address: str) -> None:
+    def __init__(self, anvil: Anvil, address: str) -> None:
         self.anvil, self.address = anvil, address
         self.codec = load_contract("TriggerConditions")
         self.room = asyncio.Semaphore(SIDE_BY_SIDE)
@@ -65,8 +64,8 @@ class Contract:
 
 
 @pytest.fixture
-async def contract(shared_chain: SharedChain) -> AsyncIterator[Contract]:
-    async with shared_chain.as_deployed() as (anvil, _):
+async def contract() -> AsyncIterator[Contract]:
+    async with Anvil.start() as anvil:
         creation = "0x" + load_contract("TriggerConditions").encode_creation_code().hex()
         sender = str(anvil.accounts[0].address)
         sent = await anvil.request("eth_sendTransaction", {"from": sender, "data": creation})
