@@ -4,22 +4,19 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from effort import PATIENCE
 from system_tools import NSPAWN, require, require_root, unavailable
+from waiting import eventually_blocking
 
 ROOT = Path(__file__).parents[1]
 UNITS = ROOT / "deploy" / "systemd"
 QUICKSTART = ROOT / "docs" / "operators.md"
 MANUAL = (QUICKSTART, ROOT / "docs" / "operators" / "systemd.md")
-BOOT_S = 60.0 * PATIENCE
-POLL_S = 0.1
 COMMAND = """\
 #!/opt/hourglass/bin/python3
 import sys
@@ -178,11 +175,13 @@ def _children(pid: int) -> list[int]:
 
 
 def _wait_for_init(process: "subprocess.Popen[bytes]", nspawn_pid: int) -> int | None:
-    """Return the machine's process 1 once systemd accepts commands, or None if that does not happen."""
-    until = time.monotonic() + BOOT_S
-    while process.poll() is None and time.monotonic() < until:
+    """Return the machine's process 1 once systemd accepts commands, or None if nspawn exits."""
+
+    def find_init() -> int | None:
         for child in _children(nspawn_pid):
             if as_root("test", "-e", f"/proc/{child}/root/run/systemd/private").returncode == 0:
                 return child
-        time.sleep(POLL_S)
-    return None
+        return None
+
+    eventually_blocking(lambda: process.poll() is not None or find_init(), "systemd to boot")
+    return find_init()

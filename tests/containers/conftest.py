@@ -6,14 +6,13 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
-from effort import PATIENCE
 from xdist.scheduler import LoadFileScheduling
 
 # testcontainers' own helper that removes what a killed test leaves behind would have to be pulled.
 os.environ["TESTCONTAINERS_RYUK_DISABLED"] = "true"
 
 from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine
-from containers.hosts import AGGREGATORS, API_PORT, CHAIN_PORT, Hosts
+from containers.hosts import AGGREGATORS, API_PORT, CHAIN_PORT, HOSTS_TIMEOUT_S, Hosts
 from network_driver import NetworkDriver
 from system_tools import UnavailableError, unavailable
 
@@ -23,8 +22,6 @@ from hourglass.testing.anvil import DEFAULT_CHAIN_ID
 
 NO_HISTORY = 3
 """How deploy/build-images ends without it."""
-PATIENCE_S = 150.0 * PATIENCE
-"""Fourteen hosts share this machine's cores."""
 
 
 FIGURE = "measured"
@@ -109,11 +106,11 @@ async def driver(hosts: Hosts) -> AsyncIterator[NetworkDriver]:
             "chain_id": DEFAULT_CHAIN_ID,
             "state_machine": str(deployment.state_machine),
             # Tests block the event loop while they call Docker, which counts against the requests in flight.
-            "request_timeout_s": PATIENCE_S,
+            "request_timeout_s": HOSTS_TIMEOUT_S,
         },
         "aggregators": [hosts.url(name, API_PORT) for name in AGGREGATORS],
         "names": {str(address): name for name, address in hosts.written.operators.items()},
     }
     config = NetworkConfig.model_validate(settings)
     async with EvmChain.connect(config.chain) as chain:
-        yield NetworkDriver(chain, config, deployment.admin, hosts.logs, PATIENCE_S)
+        yield NetworkDriver(chain, config, deployment.admin, hosts.logs, HOSTS_TIMEOUT_S)

@@ -3,14 +3,13 @@
 import os
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from system_tools import DOCKER, DOCKERD, INSTALL_COMMAND, UnavailableError
+from waiting import TIMEOUT_S, eventually_blocking
 
-START_TIMEOUT_S = 60.0
 BUILD_IMAGES = Path(__file__).parents[2] / "deploy" / "build-images"
 BUILD_PREVIOUS_IMAGES = (BUILD_IMAGES, "--previous", "agent", "aggregator")
 BUILT = "IMAGES_ARE_BUILT"
@@ -34,21 +33,23 @@ def engine() -> Iterator[None]:
             yield
         finally:
             process.terminate()
-            process.wait(START_TIMEOUT_S)
+            process.wait(TIMEOUT_S)
 
 
 def is_running() -> bool:
     """Return True if an engine responds to this user."""
     if (docker := DOCKER.find()) is None:
         return False
-    done = subprocess.run([*docker, "version"], capture_output=True, check=False, timeout=START_TIMEOUT_S)
+    done = subprocess.run([*docker, "version"], capture_output=True, check=False, timeout=TIMEOUT_S)
     return done.returncode == 0
 
 
 def _wait(process: subprocess.Popen[bytes], log: Path) -> None:
-    until = time.monotonic() + START_TIMEOUT_S
-    while not is_running():
-        if process.poll() is not None or time.monotonic() > until:
-            last = log.read_text("utf-8", errors="replace").strip().rpartition("\n")[2]
-            raise UnavailableError(f"dockerd does not start: {last}")
-        time.sleep(0.2)
+    def last_line() -> str:
+        return log.read_text("utf-8", errors="replace").strip().rpartition("\n")[2]
+
+    eventually_blocking(
+        lambda: process.poll() is not None or is_running(), "dockerd to start", details=last_line
+    )
+    if not is_running():
+        raise UnavailableError(f"dockerd does not start: {last_line()}")

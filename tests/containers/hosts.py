@@ -3,8 +3,7 @@
 import asyncio
 import json
 import os
-import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -16,11 +15,12 @@ import docker
 import yaml
 from account_keys import with_account_key
 from docker.models.containers import Container
-from effort import PATIENCE
 from testcontainers.core.container import DockerContainer
 from testcontainers.core.network import Network
+from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.bus.topology import MONITOR_PORT, Server
+from hourglass.reasons import Reason
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.remote_network import (
     RemoteNetwork,
@@ -35,6 +35,7 @@ SERVED = (
     "/examples/price_oracle/workflow.py:quick",
     "/workflows/watch.py:watch",
     "/workflows/beat.py:beat",
+    "/workflows/beat.py:unanimous",
 )
 STAKES = (300, 200, 150, 120, 90, 80, 60)
 OPERATORS = tuple(f"operator-{number}" for number in range(1, len(STAKES) + 1))
@@ -44,7 +45,15 @@ SITE, AT_THE_SITE = "site", ("operator-6", "operator-7")
 """A server of their own, and the two operators that have it."""
 NODE_USER = 10_001
 CHAIN_PORT, FEED_PORT, API_PORT = 8545, 8000, 9000
-STOP_S, READY_S = 10, 90.0 * PATIENCE
+STOP_S = 10
+HOSTS_TIMEOUT_S = 2.5 * TIMEOUT_S
+"""The limit of each wait. Fourteen hosts share this machine's cores."""
+START_TIMEOUT_MARKERS = (
+    Reason.BUS_UNREACHABLE.summary,
+    Reason.CHAIN_UNREACHABLE.summary,
+    "not loaded within",
+)
+"""Parts of the errors with which a node exits when one of its own start-up timeouts expires."""
 HARDENED: dict[str, Any] = {
     "read_only": True,
     "cap_drop": ["ALL"],
@@ -73,13 +82,31 @@ class Hosts:
                     hosts._hand_out_account_keys()
                 with ThreadPoolExecutor() as several:
                     list(several.map(hosts.start_server, (*SERVERS, SITE)))
-                    list(several.map(partial(hosts.start_node, release=release), (*AGGREGATORS, *OPERATORS)))
                     several.submit(hosts._start_console).result()
+                # Nodes that start together slow each other down until their own start-up timeouts expire.
+                with ThreadPoolExecutor(os.cpu_count()) as per_core:
+                    list(per_core.map(partial(hosts._boot_node, release), (*AGGREGATORS, *OPERATORS)))
                 hosts.wait_until_ready()
                 yield hosts
             finally:
                 for container in hosts.containers.values():
                     container.stop()
+
+    def _boot_node(self, release: str, name: str) -> None:
+        """Start a node, and restart it after a start-up timeout, as the shipped units and Compose files do."""
+
+        def is_up() -> bool:
+            try:
+                return self._is_up(name)
+            except ChildProcessError:
+                error = " ".join(self.host(name).logs(tail=8).decode("utf-8", "replace").split())
+                if not any(marker in error for marker in START_TIMEOUT_MARKERS):
+                    raise
+                self.host(name).start()
+                return False
+
+        self.start_node(name, release)
+        self._wait(name, "start", is_up)
 
     def _start_world(self) -> None:
         """What is there before operators come: prices, and a chain with the contracts on it."""
@@ -170,7 +197,12 @@ class Hosts:
         **settings: Any,
     ) -> None:
         user = {} if os.geteuid() == 0 else {"user": str(os.geteuid())}
-        container = DockerContainer(image, ports=list(ports), env=settings.pop("environment", None))
+        container = DockerContainer(
+            image,
+            ports=list(ports),
+            env=settings.pop("environment", None),
+            docker_client_kw={"timeout": HOSTS_TIMEOUT_S},
+        )
         # mclbn256 unpacks its library there and loads it.
         container.tmpfs["/tmp"] = "exec"
         for path, (where, mode) in (volumes or {}).items():
@@ -198,36 +230,37 @@ class Hosts:
         self.start_node(name, release, **limits)
 
     def wait_until_ready(self, *names: str) -> None:
-        """Wait until these nodes are at work, or all. Raises TimeoutError with the last words of one that is not."""
-        names = names or (*AGGREGATORS, *OPERATORS)
-        # A probe runs in the node's container, and would take CPU time from a node that is starting.
-        self._wait_until_up(*names)
-        until = time.monotonic() + READY_S
-        for name in names:
-            while (complaint := self.complaint(name)) is not None:
-                if time.monotonic() > until:
-                    raise TimeoutError(f"{name} is not ready: {complaint}\n{self.logs()[name]}")
-                time.sleep(0.5)
-
-    def _wait_until_up(self, *names: str) -> None:
-        """Wait until each node has printed "ready". Raises TimeoutError with the log of one that has not."""
-        until = time.monotonic() + READY_S
-        for name in names:
-            while not self.host(name).logs(stderr=False).startswith(b"ready"):
-                self.host(name).reload()
-                state = self.host(name).attrs["State"]
-                if time.monotonic() > until or not state["Running"]:
-                    raise TimeoutError(f"{name} does not come up: {state}\n{self._said(name)}")
-                time.sleep(0.5)
+        """Wait until these nodes, or all, pass their health checks."""
+        for name in names or (*AGGREGATORS, *OPERATORS):
+            # A probe runs in the node's container, and would take CPU time from a node that is starting.
+            self._wait(name, "start", partial(self._is_up, name))
+            self._wait(name, "be ready", lambda name=name: self.complaint(name) is None)
 
     def wait_until_healthy(self, server: str) -> None:
-        """Wait until a bus server's /healthz returns 200. Raises TimeoutError with its latest log lines."""
-        until = time.monotonic() + READY_S
+        """Wait until a bus server's /healthz returns 200."""
         probe = ("python3", "-IS", "/opt/hourglass/probe.py", f"http://127.0.0.1:{MONITOR_PORT}/healthz")
-        while self.run_in(server, *probe)[0]:
-            if time.monotonic() > until:
-                raise TimeoutError(f"{server} is not healthy:\n{self._said(server)}")
-            time.sleep(0.2)
+        self._wait(server, "be healthy", lambda: self.run_in(server, *probe)[0] == 0)
+
+    def _wait(self, name: str, what: str, condition: Callable[[], bool]) -> None:
+        def describe_host() -> str:
+            complaint = None if name in SERVERS else self.complaint(name)
+            return f"{complaint or ''}\n{self._said(name)}"
+
+        eventually_blocking(condition, f"{name} to {what}", timeout_s=HOSTS_TIMEOUT_S, details=describe_host)
+
+    def _is_up(self, name: str) -> bool:
+        """Return True if the node has printed "ready". Raises ChildProcessError if the node has exited."""
+        host = self.host(name)
+        host.reload()
+        if not (state := host.attrs["State"])["Running"]:
+            raise ChildProcessError(f"{name} has exited: {state}\n{self._said(name)}")
+        return bool(host.logs(stderr=False).startswith(b"ready"))
+
+    def cpu_time_s(self, name: str) -> float:
+        """Return the CPU time that a container has used."""
+        return (
+            self.host(name).stats(stream=False, one_shot=True)["cpu_stats"]["cpu_usage"]["total_usage"] / 1e9
+        )
 
     def complaint(self, name: str) -> str | None:
         """What a node's own health check says is wrong; None if nothing is."""

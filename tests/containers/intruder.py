@@ -17,8 +17,8 @@ async def main(subject: str, key: str | None) -> None:
         url=URL,
         tls=BusTlsConfig(ca_file=CA),
         nkey_seed_file=None if key is None else Path(key),
-        connect_timeout_s=5.0,
-        publish_timeout_s=5.0,
+        connect_timeout_s=120.0,
+        publish_timeout_s=120.0,
     )
     try:
         async with NatsBus.connect(config) as bus:

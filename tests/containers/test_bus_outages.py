@@ -38,6 +38,7 @@ class Load:
 
     async def keep_starting(self) -> None:
         while True:
+            # Real time: the pace of the load.
             execution, _ = await asyncio.gather(self.driver.execute(BEAT, b"0"), asyncio.sleep(1))
             self.started.append(execution)
 
@@ -47,6 +48,7 @@ class Load:
                 view = await self.driver.chain.execution(execution)
                 if view is not None and view.status is ExecutionStatus.COMPLETED:
                     self.completed[execution] = time.monotonic()
+            # Real time: the resolution of the reported completion times.
             await asyncio.sleep(0.5)
 
     async def until_next_completes(self) -> None:
@@ -141,6 +143,7 @@ async def test_executions_resume_when_one_of_two_lost_servers_returns(
         try:
             for server in (returning, gone):
                 hosts.host(server).kill()
+            # Real time: the outage must outlast the servers' and the nodes' timers.
             await asyncio.sleep(DOWN_S)
             await asyncio.to_thread(hosts.host(returning).start)
             returned_at = time.monotonic()

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlencode
@@ -10,7 +9,8 @@ from urllib.request import urlopen
 
 import pytest
 from containers.compose import NODES, Compose, compose_project
-from effort import PATIENCE
+from containers.hosts import HOSTS_TIMEOUT_S
+from waiting import TIMEOUT_S, eventually_blocking
 from wheel_samples import locked, write_wheel
 
 from hourglass.testing.nats_server import free_port
@@ -18,7 +18,6 @@ from hourglass.testing.nats_server import free_port
 pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
 
 ORACLE = "/examples/price_oracle/workflow.py:quick"
-PATIENCE_S = 120.0 * PATIENCE
 EXECUTE = ("workflow", "execute", "price-oracle-quick", "--input", "ETH/USD", "-o", "json")
 RELEASE = """
 import sample_library
@@ -109,25 +108,26 @@ def _oldest_answer(compose: Compose) -> str:
 
 
 def test_prometheus_watches_every_node(compose: Compose, prometheus: int) -> None:
-    until = time.monotonic() + PATIENCE_S
-    while (states := _states(prometheus)) != ["up"] * 7:
-        assert time.monotonic() < until, states
-        time.sleep(1)
+    eventually_blocking(
+        lambda: _states(prometheus) == ["up"] * 7,
+        "seven healthy targets",
+        timeout_s=HOSTS_TIMEOUT_S,
+        details=lambda: _states(prometheus),
+    )
 
 
 def test_prometheus_has_the_name_of_every_operator(compose: Compose, prometheus: int) -> None:
     query = urlencode({"query": "count by (name) (hourglass_aggregator_operator_info)"})
-    until, expected = time.monotonic() + PATIENCE_S, {name for name in NODES if name.startswith("operator-")}
-    while True:
-        with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/query?{query}", timeout=PATIENCE_S) as answer:
-            names = {series["metric"]["name"] for series in json.load(answer)["data"]["result"]}
-        if names == expected:
-            return
-        assert time.monotonic() < until, names
-        time.sleep(1)
+    expected = {name for name in NODES if name.startswith("operator-")}
+
+    def names() -> set[str]:
+        with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/query?{query}", timeout=TIMEOUT_S) as answer:
+            return {series["metric"]["name"] for series in json.load(answer)["data"]["result"]}
+
+    eventually_blocking(lambda: names() == expected, "every name", timeout_s=HOSTS_TIMEOUT_S, details=names)
 
 
 def _states(prometheus: int) -> list[str]:
     """Of all nodes, as Prometheus finds them."""
-    with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/targets", timeout=10) as answer:
+    with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/targets", timeout=TIMEOUT_S) as answer:
         return [one["health"] for one in json.load(answer)["data"]["activeTargets"]]

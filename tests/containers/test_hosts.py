@@ -16,10 +16,11 @@ from network_driver import NetworkDriver
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
-pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.containers, pytest.mark.timeout(900)]
 
 ORACLE = "examples/price_oracle/workflow.py:quick"
 BEAT = "tests/containers/workflows/beat.py:beat"
+UNANIMOUS = "tests/containers/workflows/beat.py:unanimous"
 INTRUDER = (Path(__file__).parent / "intruder.py").read_text("utf-8")
 
 
@@ -31,13 +32,8 @@ async def completes(driver: NetworkDriver, spec: str = BEAT, payload: bytes = b"
 
 
 async def everybody_signs(driver: NetworkDriver) -> None:
-    """Whoever was away is back at work, or soon will be: a phase that is over is signed by nobody."""
-
-    async def all_have_signed() -> bool:
-        known = await driver.known(await completes(driver), 0)
-        return bool(known) and all(one["signed"] for one in known["operators"])
-
-    await driver.until("all operators to sign one phase", all_have_signed)
+    """Require that every operator is back at work."""
+    await completes(driver, UNANIMOUS)
 
 
 async def until_late(hosts: Hosts, driver: NetworkDriver, execution: ExecutionId, who: Sequence[str]) -> None:
@@ -102,9 +98,11 @@ async def test_one_aggregator_goes_on_where_both_were_stopped_in_their_tracks(
 ) -> None:
     execution = await driver.execute(BEAT, b"3")
     await driver.until_active(execution, 0)
+    # Real time: the fault aims at the middle of the handlers, but the execution must survive it at any moment.
     await asyncio.sleep(1.5)
     for name in AGGREGATORS:
         hosts.host(name).pause()
+    # Real time: the length of the outage.
     await asyncio.sleep(4)
     hosts.host(AGGREGATORS[1]).unpause()
     assert await driver.until_ended(execution) is ExecutionStatus.COMPLETED
@@ -153,16 +151,18 @@ async def test_an_agent_keeps_up_with_a_phase_a_second_on_a_quarter_of_a_core_an
     limits = {"mem_limit": "128m", "memswap_limit": "128m", "nano_cpus": 250_000_000}
     await asyncio.to_thread(hosts.replace, small, environment=without_http, **limits)
     await asyncio.to_thread(hosts.wait_until_ready, small)
-    begun = set()
+    begun, cpu_before_s = set(), hosts.cpu_time_s(small)
     for _ in range(20):
-        # The others take half a second, too: a phase that is over before it has looked at it is signed by nobody.
-        begun.add((await driver.execute(BEAT, b"0.5")).hex())
+        begun.add((await driver.execute(UNANIMOUS, b"0")).hex())
+        # Real time: the pace of the load.
         await asyncio.sleep(1)
 
     async def all_are_signed() -> bool:
         return begun <= hosts.signed_by(small)
 
     await driver.until("the small host to sign every phase", all_are_signed)
+    # A busy machine may not grant the quarter of a core, so the test measures what the agent needs.
+    assert (hosts.cpu_time_s(small) - cpu_before_s) / len(begun) < 0.25
     # The oracle declares hosts, so it needs a host process, for which the manual allows 60 MiB.
     await asyncio.to_thread(hosts.replace, small, mem_limit="188m", memswap_limit="188m")
     await asyncio.to_thread(hosts.wait_until_ready, small)

@@ -2,15 +2,17 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from itertools import count
 from typing import Any
 
 import aiodocker
 import pytest
-from effort import PATIENCE
+from closed_port import CLOSED_ADDRESS
 from foreign_performer_image import built
 from performer_work import phase, task
+from waiting import TIMEOUT_S, eventually
 
 from agent.performers.config import ContainerConfig, PerformerConfig
 from agent.performers.container import OWNER_LABEL, open_docker_engine
@@ -23,7 +25,6 @@ from hourglass.workflow.identifiers import Address
 pytestmark = pytest.mark.containers
 
 OPERATOR, OTHER = Address(b"\x0a" * 20), Address(b"\x0b" * 20)
-PATIENCE_S = 60.0 * PATIENCE
 
 
 @pytest.fixture(scope="module")
@@ -42,8 +43,8 @@ async def running(image: str, operator: Address = OPERATOR, **settings: Any) -> 
     config = PerformerConfig(
         container=ContainerConfig(image=image, **settings),
         health_interval_s=0.2,
-        start_timeout_s=PATIENCE_S,
-        patience_s=PATIENCE_S,
+        start_timeout_s=TIMEOUT_S,
+        patience_s=TIMEOUT_S,
     )
     async with (
         GrpcPerformer.open(config) as performer,
@@ -59,17 +60,11 @@ async def containers_of(operator: Address) -> list[dict[str, Any]]:
         return [await one.show() for one in found]
 
 
-async def until(condition: Callable[[], Any]) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while not await condition():
-            await asyncio.sleep(0.1)
-
-
 async def test_tasks_and_phases_are_served_and_nothing_is_left(image: str) -> None:
     async with running(image, environment={"L1_RPC_URL": "http://l1", "TASK_MAILBOX": "0x0"}) as performer:
-        assert await performer.perform(task(b"abc"), PATIENCE_S) == b"cba"
-        assert await performer.perform(phase(), PATIENCE_S) == b"payload by phase"
-        seen = (await performer.perform(task(b"environment"), PATIENCE_S)).decode().split(",")
+        assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
+        assert await performer.perform(phase(), TIMEOUT_S) == b"payload by phase"
+        seen = (await performer.perform(task(b"environment"), TIMEOUT_S)).decode().split(",")
         assert {"L1_RPC_URL", "TASK_MAILBOX"} <= set(seen)
         (shown,) = await containers_of(OPERATOR)
         assert shown["Config"]["Hostname"].startswith("avs-performer-0a0a0a0a-")
@@ -85,16 +80,21 @@ async def test_tasks_and_phases_are_served_and_nothing_is_left(image: str) -> No
 
 async def test_killed_while_it_works_it_is_started_again_and_the_reason_is_told(image: str) -> None:
     async with running(image) as performer:
-        await performer.perform(task(b"abc"), PATIENCE_S)
+        await performer.perform(task(b"abc"), TIMEOUT_S)
         (first,) = await containers_of(OPERATOR)
-        asked = asyncio.create_task(performer.perform(task(b"sleep 30"), PATIENCE_S))
-        await asyncio.sleep(0.3)
+        asked = asyncio.create_task(performer.perform(task(b"sleep 3600"), TIMEOUT_S))
+        other_calls = count(2)  # the first task, and each poll
+
+        async def has_task_arrived() -> bool:
+            return int(await performer.perform(task(b"calls"), TIMEOUT_S)) > next(other_calls)
+
+        await eventually(has_task_arrived, "the performer to receive the task")
         async with aiodocker.Docker() as docker:
             await (await docker.containers.get(first["Id"])).kill()
         with pytest.raises(HandlerError) as caught:
             await asked
         assert caught.value.reason is Reason.PERFORMER_CRASHED
-        assert await performer.perform(task(b"abc"), PATIENCE_S) == b"cba"
+        assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
         (second,) = await containers_of(OPERATOR)
         assert second["Id"] != first["Id"]
     assert await containers_of(OPERATOR) == []
@@ -102,15 +102,15 @@ async def test_killed_while_it_works_it_is_started_again_and_the_reason_is_told(
 
 async def test_what_an_earlier_run_left_behind_is_removed_and_no_other_s(image: str) -> None:
     async with running(image, OTHER) as others:
-        await others.perform(task(b"abc"), PATIENCE_S)
+        await others.perform(task(b"abc"), TIMEOUT_S)
         async with aiodocker.Docker() as docker:
             left = await docker.containers.create({"Image": image, "Labels": {OWNER_LABEL: str(OPERATOR)}})
             await left.start()
             async with running(image) as performer:
-                await performer.perform(task(b"abc"), PATIENCE_S)
+                await performer.perform(task(b"abc"), TIMEOUT_S)
                 (shown,) = await containers_of(OPERATOR)
                 assert shown["Id"] != left.id
-        assert await others.perform(task(b"abc"), PATIENCE_S) == b"cba"
+        assert await others.perform(task(b"abc"), TIMEOUT_S) == b"cba"
 
 
 async def test_a_network_of_the_engine_may_be_shared(image: str) -> None:
@@ -118,20 +118,25 @@ async def test_a_network_of_the_engine_may_be_shared(image: str) -> None:
         network = await docker.networks.create({"Name": f"hourglass-test-{os.getpid()}"})
         try:
             async with running(image, network=f"hourglass-test-{os.getpid()}") as performer:
-                assert await performer.perform(task(b"abc"), PATIENCE_S) == b"cba"
+                assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
         finally:
             await network.delete()
 
 
 async def test_an_image_that_is_nowhere_is_named(image: str, capsys: pytest.CaptureFixture[str]) -> None:
-    async with running("localhost:1/no/such:image") as performer:
+    async with running(f"{CLOSED_ADDRESS}/no/such:image") as performer:
+        await eventually(
+            lambda: f"{CLOSED_ADDRESS}/no/such" in capsys.readouterr().out, "the image in the log"
+        )
         with pytest.raises(HandlerError) as caught:
-            await performer.perform(task(b"abc"), 3)
+            await performer.perform(task(b"abc"), 0.1)
     assert caught.value.reason is Reason.PERFORMER_UNREACHABLE
-    assert "localhost:1/no/such" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("host", ["tcp://127.0.0.1:1", "unix:///no/such/socket", "nonsense", None])
+@pytest.mark.parametrize(
+    "host",
+    [pytest.param(f"tcp://{CLOSED_ADDRESS}", id="closed port"), "unix:///no/such/socket", "nonsense", None],
+)
 async def test_without_an_engine_the_agent_does_not_start(
     monkeypatch: pytest.MonkeyPatch, host: str | None
 ) -> None:

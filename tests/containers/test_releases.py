@@ -16,9 +16,11 @@ import docker
 import pytest
 import yaml
 from containers.compose import NODES, compose_project
-from containers.conftest import FIGURE, PATIENCE_S
+from containers.conftest import FIGURE
+from containers.hosts import HOSTS_TIMEOUT_S
 from docker.models.containers import Container
 from eth_account import Account
+from waiting import eventually
 
 from hourglass.client import Client
 from hourglass.client.execution import Execution
@@ -110,13 +112,14 @@ class Network:
         return found
 
     async def until(self, what: str, holds: Callable[[], bool]) -> None:
-        try:
-            async with asyncio.timeout(PATIENCE_S):
-                while not await asyncio.to_thread(holds):
-                    await asyncio.sleep(0.2)
-        except TimeoutError:
-            logs = (f"── {name}\n{one.logs(tail=15).decode()}" for name, one in self.containers.items())
-            pytest.fail("\n".join((f"waited {PATIENCE_S:.0f} s for: {what}", *logs)))
+        await eventually(
+            lambda: asyncio.to_thread(holds), what, timeout_s=HOSTS_TIMEOUT_S, details=self._logs
+        )
+
+    def _logs(self) -> str:
+        return "\n".join(
+            f"── {name}\n{host.logs(tail=15).decode()}" for name, host in self.containers.items()
+        )
 
     def is_healthy(self) -> bool:
         for container in self.containers.values():
@@ -153,7 +156,7 @@ def assert_isolated(network: Network) -> None:
 
 
 async def result_of(execution: Execution, workflow: Workflow, phase: int) -> Any:
-    return await execution.result(workflow.phases[phase], timeout_s=PATIENCE_S)
+    return await execution.result(workflow.phases[phase], timeout_s=HOSTS_TIMEOUT_S)
 
 
 async def test_release_upgrade_and_rollback_overlap_the_streams_and_restart_nothing(

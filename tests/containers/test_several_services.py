@@ -17,8 +17,7 @@ import pytest
 import yaml
 from avs_launch import Launch, start_launch
 from avs_operators import allocation, is_member, launch_another
-from containers.conftest import PATIENCE_S
-from containers.hosts import HARDENED, NODE_USER, WORKFLOWS
+from containers.hosts import HARDENED, HOSTS_TIMEOUT_S, NODE_USER, WORKFLOWS
 from docker.models.containers import Container
 from network_driver import NetworkDriver
 from real_safe import RealSafe
@@ -33,7 +32,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from messages.node_permissions import StreamRights, agent_access, aggregator_access
 from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
-pytestmark = [pytest.mark.containers, pytest.mark.timeout(4 * PATIENCE_S)]
+pytestmark = [pytest.mark.containers, pytest.mark.timeout(600)]
 
 WORKFLOW = f"{WORKFLOWS}/agree.py:agree"
 
@@ -116,7 +115,7 @@ class Firm:
         config = load_network(network)
         chain = await self.stack.enter_async_context(EvmChain.connect(config.chain))
         return Service(
-            launch, joined, NetworkDriver(chain, config, launch.account("owner"), self.logs, PATIENCE_S)
+            launch, joined, NetworkDriver(chain, config, launch.account("owner"), self.logs, HOSTS_TIMEOUT_S)
         )
 
     def run(self, name: str, node: str, folder: Path, settings: Path, **variables: str) -> None:

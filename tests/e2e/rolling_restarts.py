@@ -23,7 +23,8 @@ import httpx
 import structlog
 import yaml
 from local_network_driver import LocalNetworkDriver, Witness
-from secured_bus import ELECTION_S, SecuredBus, cluster, end, observer, secured_bus
+from secured_bus import SecuredBus, cluster, end, observer, secured_bus
+from waiting import eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.secured_bus import BusMember
@@ -101,7 +102,7 @@ class Run:
     async def settle(self) -> None:
         """Wait until every agent has signed a new tick, and several new ticks in a row are certified."""
         now = self.latest
-        await until(
+        await eventually(
             lambda: (
                 self.certified.issuperset(range(self.latest - SETTLING_TICKS + 1, self.latest + 1))
                 and self.latest >= now + SETTLING_TICKS
@@ -114,7 +115,7 @@ class Run:
         logged, started_at = len(agent.process.log.read_text()), time.monotonic()
         await agent.process.start()
         tick = self.latest
-        await until(lambda: self.has_signed_after(agent.account.address, tick))
+        await eventually(lambda: self.has_signed_after(agent.account.address, tick))
         resumed_s, log = time.monotonic() - started_at, agent.process.log.read_text()[logged:]
         if resumed_s > RESUMES_WITHIN_S:
             self.failures.append(f"{agent.name} signed again only after {resumed_s:.1f} s")
@@ -161,19 +162,14 @@ def say(line: str) -> None:
     sys.stdout.flush()
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(ELECTION_S):
-        while not condition():
-            await asyncio.sleep(0.1)
-
-
 async def until_healthy(url: str) -> None:
-    async with asyncio.timeout(ELECTION_S), httpx.AsyncClient(trust_env=False) as client:
-        while True:
-            with suppress(httpx.TransportError):
-                if (await client.get(url)).is_success:
-                    return
-            await asyncio.sleep(0.2)
+    async def is_healthy() -> bool:
+        with suppress(httpx.TransportError):
+            return (await client.get(url)).is_success
+        return False
+
+    async with httpx.AsyncClient(trust_env=False) as client:
+        await eventually(is_healthy, f"{url} to report health")
 
 
 async def until_cluster_healthy(bus: SecuredBus) -> None:

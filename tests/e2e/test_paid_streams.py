@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 from aiohttp import ClientSession
-from effort import PATIENCE
 from fee_vaults import PRICES, RECIPIENT
 from local_network_driver import WORKFLOWS
 from typer.testing import CliRunner
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
@@ -25,8 +25,10 @@ from hourglass.chain.fees.streams import Period, StreamId, StreamMeter, StreamRa
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
+from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ConfigError
+from hourglass.testing.development_chain import PUBLISH_S
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
@@ -72,20 +74,53 @@ class Service:
     async def periods(self, stream: StreamId) -> tuple[Period, ...]:
         return await self.meter.periods(stream, BlockNumber(0), (await self.chain.head()).number)
 
-    async def latest(self, stream: StreamId) -> Any:
-        """Return the latest value that the first aggregator serves."""
+    async def latest(self, stream: StreamId, aggregator: int = 0) -> Any:
+        """Return the latest value that an aggregator serves."""
         view = await self.chain.execution(stream.execution)
         assert view is not None
-        url = f"{self.network.api_url}/streams/0x{view.workflow_id.hex()}/latest"
+        port = self.network.aggregators[aggregator].process.ready_text
+        url = f"http://127.0.0.1:{port}/streams/0x{view.workflow_id.hex()}/latest"
         async with ClientSession() as session, session.get(url) as response:
             return await response.json()
+
+    async def until_periods(self, stream: StreamId, count: int) -> tuple[Period, ...]:
+        async def settled_periods() -> tuple[Period, ...]:
+            return periods if len(periods := await self.periods(stream)) >= count else ()
+
+        return await eventually(settled_periods, f"{count} settled periods")
+
+    async def until_last_value_settled(self, stream: StreamId) -> Any:
+        """Return a cancelled stream's last value, once no aggregator can certify another and all ticks are charged."""
+        config = load_network(self.network.network_file)
+
+        async def have_aggregators_stopped() -> bool:
+            reports = await asyncio.to_thread(fetch_phase_reports, config, stream.execution)
+            return [report["stream"] for report in reports] == [None, None]
+
+        await eventually(have_aggregators_stopped, "both aggregators to see the cancellation")
+        last = max([await self.latest(stream, index) for index in (0, 1)], key=lambda value: value["tick"])
+
+        async def is_settled() -> bool:
+            return (await self.meter.progress(stream)).ticks >= last["count"]
+
+        await eventually(is_settled, "the last ticks to be settled")
+        # Real time: anvil has no event for the moment from which every call sees a new block.
+        await asyncio.sleep(PUBLISH_S)
+        return last
+
+    async def until_refunded(self, execution: str) -> Any:
+        async def refunded_bill() -> Any:
+            bill = await self.run("fees", "bill", execution)
+            return bill["state"] == "refunded" and bill
+
+        return await eventually(refunded_bill, "the refund")
 
     async def balance(self, account: Address) -> int:
         return int(await self.chain.rpc.request("eth_getBalance", str(account), "latest"), 16)
 
 
 @asynccontextmanager
-async def paid_service(workflow: str, is_ecdsa: bool) -> AsyncIterator[Service]:
+async def paid_service(workflow: str, is_ecdsa: bool, turn_s: float = 1.0) -> AsyncIterator[Service]:
     """Start a network, and install the vault while its nodes are running."""
     plan = NetworkPlan(
         tuple(
@@ -96,7 +131,7 @@ async def paid_service(workflow: str, is_ecdsa: bool) -> AsyncIterator[Service]:
         ecdsa_sets=(1,) if is_ecdsa else (),
         aggregators=2,
         block_s=0.5,
-        pace={"solicit_s": 0.5, "turn_s": 1.0},
+        pace={"solicit_s": 0.5, "turn_s": turn_s},
     )
     async with (
         start_local(plan) as network,
@@ -114,11 +149,10 @@ async def paid_service(workflow: str, is_ecdsa: bool) -> AsyncIterator[Service]:
         await sender.send(fees.build_set_rate_call(None, RATE))
         await sender.send(fees.build_set_vault_call())
         try:
-            async with asyncio.timeout(90 * PATIENCE):
-                yield Service(
-                    network, chain, FeeVault(chain, fees.vault), StreamMeter(chain, fees.meter), workflow
-                )
-        except Exception as error:
+            yield Service(
+                network, chain, FeeVault(chain, fees.vault), StreamMeter(chain, fees.meter), workflow
+            )
+        except (Exception, pytest.fail.Exception) as error:
             for node in network.aggregators:
                 error.add_note(node.process.log.read_text("utf-8")[-2_000:])
             raise
@@ -129,7 +163,8 @@ def wei(amount: str) -> int:
 
 
 async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
-    async with paid_service("keyed", is_ecdsa=False) as service:
+    # After a short turn, the second aggregator would repeat a slow settlement, and nobody reimburses a duplicate.
+    async with paid_service("keyed", is_ecdsa=False, turn_s=TIMEOUT_S / 2) as service:
         network, vault, meter = service.network, service.vault, service.meter
         aggregators = [node.account.address for node in network.aggregators]
         balances = [await service.balance(address) for address in aggregators]
@@ -140,15 +175,12 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
             wei((await service.run("fees", "bill", execution))["deposit left"]) + PRICES.phase_fee == quoted
         )
 
-        while len(await service.periods(stream)) < 2:
-            await asyncio.sleep(0.5)
+        await service.until_periods(stream, 2)
         with pytest.raises(ConfigError, match="still running"):
             await service.run("fees", "refund", execution)
         await service.run("workflow", "cancel", execution)
-        await asyncio.sleep(3)
-        last = await service.latest(stream)
-        while (ticks := (await meter.progress(stream)).ticks) < last["count"]:
-            await asyncio.sleep(0.5)
+        last = await service.until_last_value_settled(stream)
+        ticks = (await meter.progress(stream)).ticks
         assert ticks <= last["tick"], "only certified ticks are charged"
         with pytest.raises(ConfigError, match="may settle the last ticks"):
             await service.run("fees", "refund", execution)
@@ -169,9 +201,8 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
         await network.aggregators[1].process.kill()
         await network.aggregators[0].process.kill()
         await network.anvil.increase_time(RATE.window_s)
-        await network.aggregators[0].process.start()
-        while (await service.run("fees", "bill", execution))["state"] != "refunded":
-            await asyncio.sleep(0.5)
+        await network.aggregators[0].process.start({"HOURGLASS_PACE__TURN_S": "1"})
+        await service.until_refunded(execution)
         refunds = {row["for"]: wei(row["refund"]) for row in await service.run("fees", "refund", execution)}
         assert refunds[f"{ticks} ticks of prices that {absent} missed"] == ticks * PER_TICK // 10
 
@@ -197,15 +228,13 @@ async def test_restarted_aggregators_settle_and_refund_a_stream_of_a_replaced_va
             await node.process.kill()
         await network.aggregators[0].process.start()
         before = len(await service.periods(stream))
-        while len(await service.periods(stream)) < before + 2:
-            await asyncio.sleep(0.5)
+        await service.until_periods(stream, before + 2)
 
         await service.run("workflow", "cancel", execution)
         await network.aggregators[0].process.kill()
         await network.anvil.increase_time(RATE.window_s)
         await network.aggregators[0].process.start()
-        while (bill := await service.run("fees", "bill", execution))["state"] != "refunded":
-            await asyncio.sleep(0.5)
+        bill = await service.until_refunded(execution)
         assert bill["seconds settled"] > 0
 
 
@@ -220,8 +249,12 @@ async def test_an_honest_aggregator_pays_the_operators_that_another_leaves_out()
         funds_wei = await service.balance(honest)
         await service.network.anvil.fund(honest, 0)
         stream = await service.start()
-        while (latest := await service.latest(stream)).get("tick", 0) < RATE.period_s:
-            await asyncio.sleep(0.05)
+
+        async def value_after_first_period() -> Any:
+            value = await service.latest(stream)
+            return value.get("tick", 0) >= RATE.period_s and value
+
+        latest = await eventually(value_after_first_period, "the first period's ticks")
         proof = StreamProof.decode(bytes.fromhex(latest["proof"][2:]))
         signed = proof.tick, proof.round, proof.signed.encode(), proof.certificate
         everybody = dict.fromkeys(range(len(STAKES)), proof.tick)
@@ -229,8 +262,7 @@ async def test_an_honest_aggregator_pays_the_operators_that_another_leaves_out()
         await TransactionSender(service.chain, liar.account).send(call)
         await service.network.anvil.fund(honest, funds_wei)
 
-        while len(periods := await service.periods(stream)) < 3:
-            await asyncio.sleep(0.5)
+        periods = await service.until_periods(stream, 3)
         assert [period.settler == liar.account.address for period in periods[:3]] == [True, False, False]
         execution = "0x" + stream.execution.hex()
         rows = {row["operator"]: row for row in await service.run("fees", "ticks", execution)}

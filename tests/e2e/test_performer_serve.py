@@ -4,10 +4,9 @@ import asyncio
 import os
 import signal
 import subprocess
-import sys
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +14,9 @@ import commands
 import grpc
 import pytest
 from aiohttp import web
-from effort import PATIENCE
+from forked import hourglass_program
 from vectors import load, raw
+from waiting import TIMEOUT_S, eventually_blocking
 from web_server import listening
 
 from agent.performers.grpc import EXECUTE_TASK
@@ -41,12 +41,12 @@ async def square(task) -> bytes:
         response = await task.http.get(task.payload.decode(), headers={"X-API-Key": task.secret("KEY")})
         return response.content
     if task.payload.startswith(b"begin"):
-        open(task.payload.partition(b" ")[2], "w").close()
-        await asyncio.sleep(3)
+        open(mark := task.payload.partition(b" ")[2], "w").close()
+        while os.path.exists(mark):
+            await asyncio.sleep(0.02)
         return b"done"
     return bytes([int(json.loads(task.payload)["numberToBeSquared"]) ** 2])
 """
-PATIENCE_S = 20 * PATIENCE
 
 
 @pytest.fixture
@@ -58,9 +58,7 @@ def served(tmp_path: Path) -> Iterator[tuple[int, subprocess.Popen[str]]]:
     )
     process = subprocess.Popen(
         [
-            sys.executable,
-            "-m",
-            "hourglass.cli",
+            hourglass_program(),
             "performer",
             "serve",
             "squares.py",
@@ -82,15 +80,21 @@ def served(tmp_path: Path) -> Iterator[tuple[int, subprocess.Popen[str]]]:
         assert word == "ready"
         yield int(port), process
     finally:
-        process.kill()
-        process.communicate(timeout=PATIENCE_S)
+        process.terminate()
+        process.communicate(timeout=TIMEOUT_S)
 
 
 def ask(port: int, path: str, request: bytes) -> bytes:
     with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
         call: Any = channel.unary_unary(path)
-        answer: bytes = call(request, timeout=PATIENCE_S, wait_for_ready=True)
+        answer: bytes = call(request, timeout=TIMEOUT_S, wait_for_ready=True)
         return answer
+
+
+def is_serving(port: int) -> bool:
+    with grpc.insecure_channel(f"127.0.0.1:{port}") as channel, suppress(grpc.RpcError):
+        return channel.unary_unary(PATHS["health"])(b"", timeout=TIMEOUT_S) == b"\x08\x01"
+    return False
 
 
 def test_stock_clients_get_their_answer_byte_for_byte(served: tuple[int, subprocess.Popen[str]]) -> None:
@@ -105,7 +109,7 @@ def test_stock_clients_get_their_answer_byte_for_byte(served: tuple[int, subproc
     assert failed.code() is grpc.StatusCode.UNKNOWN
     assert ("hourglass-reason", "handler_failed") in failed.trailing_metadata()
     process.send_signal(signal.SIGTERM)
-    assert process.wait(PATIENCE_S) == 0
+    assert process.wait(TIMEOUT_S) == 0
 
 
 @pytest.mark.slow
@@ -117,11 +121,12 @@ def test_what_is_under_way_ends_before_it_stops(
     request = TaskRequest(task_id=b"0x" + b"0" * 64, payload=b"begin " + str(mark).encode())
     with ThreadPoolExecutor() as pool:
         under_way = pool.submit(ask, port, PATHS["execute_task"], request.SerializeToString())
-        while not mark.exists():
-            time.sleep(0.05)
+        eventually_blocking(mark.exists, "the handler to start")
         process.send_signal(signal.SIGTERM)
-        assert under_way.result(PATIENCE_S).endswith(b"done")
-    assert process.wait(PATIENCE_S) == 0
+        eventually_blocking(lambda: not is_serving(port), "the shutdown to begin")
+        mark.unlink()
+        assert under_way.result(TIMEOUT_S).endswith(b"done")
+    assert process.wait(TIMEOUT_S) == 0
 
 
 @pytest.mark.slow

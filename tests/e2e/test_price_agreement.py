@@ -26,9 +26,13 @@ async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(star
         play = await start(WORKFLOW, specs={5: BROKEN}, price_feed=feed, block_s=3_600)
         # Blocks are mined by hand, since the broken operator would sign nothing once a phase is over.
         starting = asyncio.create_task(play.execute(WORKFLOW, b"ETH/USD"))
-        while not (await asyncio.wait([starting], timeout=0.1))[0]:
-            if await waiting_transactions(play):
+
+        async def mine_until_started() -> bool:
+            if await waiting_transactions(play) and not starting.done():
                 await play.network.anvil.mine()
+            return starting.done()
+
+        await play.until("the execution to start", mine_until_started)
         execution = starting.result()
 
         async def is_decided_without_the_broken_operator(index: int) -> bool:

@@ -3,14 +3,14 @@
 from pathlib import Path
 
 import pytest
-from commands import PATIENCE_S
 from e2e.test_tutorial import OWN_CONTRACT, Terminal
 from guides import ROOT, blocks
+from waiting import TIMEOUT_S
 
 from hourglass.cli.local.fixed_addresses import compile_if_changed
 from hourglass.errors import ConfigError
 
-AUTHORS_TEST = """
+AUTHORS_TEST = f"""
 import httpx
 import pytest
 
@@ -18,7 +18,7 @@ from workflow import BOARD, oracle
 
 
 def price_api(request):
-    return httpx.Response(200, json={"price": 12.34})
+    return httpx.Response(200, json={{"price": 12.34}})
 
 
 @pytest.mark.project_network(operators=2, http=price_api, schedules=True)
@@ -29,7 +29,7 @@ async def test_board(project_network):
     assert await chain.call(BOARD, "born()(address)") == str(BOARD)  # written by the constructor
     await project_network.advance("2m")
     execution = await project_network.execute(oracle)
-    await execution.ended(timeout_s=60)
+    await execution.ended(timeout_s={TIMEOUT_S})
     while (latest := await chain.call(BOARD, "updatedAt()(uint64)")) == first:
         pass
     assert latest >= first + 120
@@ -37,7 +37,7 @@ async def test_board(project_network):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(10 * PATIENCE_S)
+@pytest.mark.timeout(10 * TIMEOUT_S)
 def test_fixture_compiles_deploys_and_schedules_without_writing_addresses(tmp_path: Path) -> None:
     (tmp_path / "hourglass-workflow").symlink_to(ROOT)
     terminal = Terminal(tmp_path)

@@ -17,6 +17,7 @@ import yaml
 from certified_ticks import certified_times
 from commands import refusal, run
 from local_network_driver import LocalNetworkDriver
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
@@ -95,7 +96,7 @@ class Author:
 
     async def settle(self, execution: Execution) -> Any:
         await execution.trigger(self.escrow.phases[0], PRICE_DATA)
-        return await execution.result(self.escrow.phases[0], timeout_s=120)
+        return await execution.result(self.escrow.phases[0], timeout_s=2 * TIMEOUT_S)
 
     async def status(self, execution: str) -> ExecutionStatus:
         view = await self.play.chain.execution(ExecutionId(bytes.fromhex(execution[2:])))
@@ -197,7 +198,7 @@ async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a
         OperatorPlan("other", 10, (), releases={"creators": []}),
         secured=True,
     ) as author:
-        waiting = await author.run("release", "publish", "--timeout", "8s")
+        waiting = await author.run("release", "publish", "--timeout", "1s")
         assert waiting.returncode == 4, waiting.stderr
         assert re.search(r"On chain \d+: announce\(ticker, \d+\) of 0x", waiting.stderr)
         assert await author.play.chain.latest_workflow(author.play.admin.address, "ticker") is None
@@ -289,10 +290,18 @@ async def test_handover_ignores_third_parties_resumes_and_keeps_executions_that_
             foreign = str(await other.execute(author.ticker, b"other", str(author.play.admin.address)))
 
         file.write_text(SOURCE.format(code="1 // 0", feed=""))
-        (stuck,) = (await author.ask("release", "publish", "--timeout", "25s", code=4))["streams"]
+
+        async def attempt_handover() -> Any:
+            """Return no streams while the operator is still loading the release."""
+            return (await author.ask("release", "publish", "--timeout", "1s", code=4)).get("streams")
+
+        (stuck,) = await eventually(attempt_handover, "the handover to begin")
         assert (stuck["execution"], stuck["state"]) == (own, "waiting")
-        (resumed,) = (await author.ask("release", "publish", "--timeout", "1s", code=4))["streams"]
-        assert resumed["replacement"] == stuck["replacement"]
+        await author.play.until(
+            "the new code to fail", lambda: "ZeroDivisionError" in author.play.agent(1).log.read_text()
+        )
+        (resumed,) = await eventually(attempt_handover, "the handover to resume")
+        assert (resumed["replacement"], resumed["state"]) == (stuck["replacement"], "waiting")
         assert await author.status(own) is ExecutionStatus.RUNNING
         moved = (await author.ask("release", "rollback"))["streams"]
         assert [row["execution"] for row in moved] == [own, stuck["replacement"]]

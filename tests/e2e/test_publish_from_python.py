@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from commands import PATIENCE_S
 from guides import blocks
+from waiting import TIMEOUT_S
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
@@ -16,7 +16,7 @@ from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.project.templates import write_project
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 
-pytestmark = pytest.mark.timeout(5 * PATIENCE_S)
+pytestmark = pytest.mark.timeout(5 * TIMEOUT_S)
 
 
 async def test_a_program_publishes_schedules_upgrades_and_rolls_back_a_template(tmp_path: Path) -> None:
@@ -29,7 +29,7 @@ async def test_a_program_publishes_schedules_upgrades_and_rolls_back_a_template(
     async with start_local(plan) as network:
         command = [sys.executable, "ship.py", str(network.network_file)]
         finished = await asyncio.to_thread(
-            subprocess.run, command, cwd=project, capture_output=True, text=True, timeout=3 * PATIENCE_S
+            subprocess.run, command, cwd=project, capture_output=True, text=True, timeout=3 * TIMEOUT_S
         )
         assert finished.returncode == 0, finished.stdout + finished.stderr
         results = re.findall(r"^version (\d) returns (\d+)$", finished.stdout, re.MULTILINE)

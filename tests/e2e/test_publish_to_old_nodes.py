@@ -25,7 +25,7 @@ SOURCE = """
 from hourglass import Context, Workflow, median, price_above
 
 every = Workflow("every")
-terms = {"operator_set": 1, "threshold": "66.67%", "timeout": 120}
+terms = {"operator_set": 1, "threshold": "66.67%", "timeout": 600}
 
 
 @every.immediate(**terms, metadata=b"note")

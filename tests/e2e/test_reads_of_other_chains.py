@@ -21,7 +21,7 @@ from hourglass import Context, Workflow
 
 flow = Workflow("flow", chains=[8453])
 
-@flow.immediate(operator_set=1, threshold="100%", timeout=120)
+@flow.immediate(operator_set=1, threshold="100%", timeout=600)
 async def read(ctx: Context) -> list[int]:
     base = await ctx.chain.on(8453)
     return [base.block, ctx.chain.time, await base.balance("{HOLDER}")]

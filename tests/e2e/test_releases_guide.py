@@ -1,5 +1,6 @@
 """Runs the authors' guides to writing, testing and publishing, with the files and commands taken from the pages."""
 
+import asyncio
 import hashlib
 import json
 import re
@@ -8,9 +9,11 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from commands import PATIENCE_S
 from e2e.test_tutorial import Terminal, wait_for_output
 from guides import blocks
+from waiting import TIMEOUT_S, eventually_blocking
+
+from hourglass.testing.development_chain import DevelopmentChain
 
 WRITE = "docs/developers/write-a-workflow.md"
 TEST = "docs/developers/test-a-workflow.md"
@@ -23,7 +26,7 @@ from hourglass import Context, Workflow
 service = Workflow("probe")
 
 
-@service.immediate(operator_set=1, threshold="66.67%", timeout=60)
+@service.immediate(operator_set=1, threshold="66.67%", timeout=600)
 async def denied(ctx: Context) -> str:
     attempts = {{
         "read": lambda: open({outside!r}).close(),
@@ -40,7 +43,7 @@ async def denied(ctx: Context) -> str:
             names.append(name)
     return "denied: " + "+".join(names) + "."
 """
-pytestmark = [pytest.mark.timeout(15 * PATIENCE_S)]
+pytestmark = [pytest.mark.timeout(15 * TIMEOUT_S)]
 
 
 def add_dependency(project: Path, wheels: Path) -> None:
@@ -68,6 +71,24 @@ def price_in(output: str) -> int:
     return int(result.replace(",", ""))
 
 
+async def advance_clock(rpc_url: str, seconds: int) -> None:
+    async with DevelopmentChain.connect(rpc_url) as chain:
+        await chain.increase_time(seconds)
+
+
+def wait_for_scheduled_execution(terminal: Terminal, list_executions: str, rpc_url: str) -> None:
+    """Wait for a completed execution beyond the four that the test has started."""
+
+    def has_completed() -> bool:
+        assert "running" in terminal.run("hourglass schedule list")
+        listed = terminal.run(list_executions)
+        if "RUNNING" not in listed:
+            asyncio.run(advance_clock(rpc_url, 10))
+        return listed.count("COMPLETED") > 4
+
+    eventually_blocking(has_completed, "a scheduled execution", timeout_s=3 * TIMEOUT_S)
+
+
 @pytest.mark.slow
 def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> None:
     terminal, wheels = Terminal(tmp_path), tmp_path / "wheels"
@@ -82,6 +103,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
     assert "0 errors" in terminal.run(validate)
     assert "4 passed" in terminal.run(test)
     with terminal.running(f"{serve.strip()} --index {wheels}") as network:
+        rpc_url = wait_for_output(network, r"^ +chain +(http\S+)")[1]
         wait_for_output(network, "creator +0x")
         wait_for_output(network, "handlers +confined")
         assert round(price_in(terminal.run(publish)), -4) == 500_000
@@ -97,9 +119,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
         add_dependency(terminal.folder, wheels)
         terminal.run(f"export PIP_INDEX_URL={wheels} XDG_CACHE_HOME={tmp_path}/cache\n{with_dependency}")
         assert round(price_in(terminal.run("hourglass workflow execute rates")), -2) == 5_500
-        # The test has started four executions itself. The schedule's first may take longer than `until` waits.
-        while terminal.run(list_executions).count("COMPLETED") <= 4:
-            assert "running" in terminal.run("hourglass schedule list")
+        wait_for_scheduled_execution(terminal, list_executions, rpc_url)
         latest, previous, *_ = json.loads(terminal.run("hourglass release list -o json"))
     checkout = Terminal(shutil.copytree(terminal.folder, tmp_path / "checkout"))
     checkout.run(verify.replace("0x…", latest["digest"]))

@@ -6,9 +6,9 @@ import random
 from functools import partial
 
 import pytest
-from effort import PATIENCE
 from event_emitter import deploy_emitter, numbers
 from event_schedules import due_occurrences, event_schedules
+from forged_requests import started_in
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from rich.console import Console
 
@@ -48,7 +48,7 @@ EVENTS = int(os.environ.get("EVENTS", "25"))
 BURST = int(os.environ.get("BURST", "50"))
 
 
-@pytest.mark.timeout(2 * SECONDS + 600 * PATIENCE)
+@pytest.mark.timeout(2 * SECONDS + 600)
 async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs() -> None:
     """Three schedules and a source of events; how many occurrences there were is printed (`pytest -s`)."""
     pace = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
@@ -137,7 +137,6 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
                 return sorted(found)
 
             async def is_all() -> bool:
-                await asyncio.sleep(2)
                 return len(await results()) >= len(happened)
 
             await play.until("an execution for each event", is_all)
@@ -152,11 +151,13 @@ async def kill_and_reorg(network: LocalNetwork) -> None:
     draw = random.Random(3)
     ends = asyncio.get_running_loop().time() + SECONDS
     while asyncio.get_running_loop().time() < ends:
+        # Real time: the pause between faults.
         await asyncio.sleep(draw.uniform(1, 8) * PAUSE)
         node = draw.choice(network.aggregators).process
         await node.kill()
         if draw.random() < 0.5:
             await network.anvil.reorg(REORG_BLOCKS)
+        # Real time: the length of the outage.
         await asyncio.sleep(draw.uniform(0, 4))
         await node.start()
 
@@ -172,6 +173,7 @@ async def log_in_bursts(sender: TransactionSender, emitter: Address) -> None:
             count, is_large_to_come = BURST, False
         await sender.send(CallContract(emitter, numbers(number, count)))
         number += count
+        # Real time: the pace of the load.
         await asyncio.sleep(draw.uniform(0, 12) * PAUSE)
 
 
@@ -248,7 +250,10 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
             await admin.send(CallContract(chain.state_machine, let_in))
             theirs = await register(stranger, oracle.compile())
             own = await register(admin, oracle.compile())
-            await stranger.send(ExecuteWorkflow(theirs.event.workflow_id, b"a stranger's"))
+            foreign = started_in(
+                await stranger.send(ExecuteWorkflow(theirs.event.workflow_id, b"a stranger's"))
+            )
+            assert await play.until_ended(foreign.execution_id) is ExecutionStatus.COMPLETED
             for payload in (b"1234", b"12345"):
                 await admin.send(ExecuteWorkflow(own.event.workflow_id, payload))
 
@@ -261,9 +266,12 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
                 views = [await chain.phase(one, PhaseIndex(0)) for one in ids]
                 return sorted(int.from_bytes(one.result, "big") for one in views if one)
 
-            async def are_there() -> bool:
-                return len(found := await results()) >= 2 and all(found)
+            async def are_there(count: int) -> bool:
+                return len(found := await results()) >= count and all(found)
 
-            await play.until("an execution for each result", are_there)
-            await asyncio.sleep(5)
+            await play.until("an execution for each result", partial(are_there, 2))
             assert await results() == [8, 10]
+            # A wrong start for an earlier result would precede the start for this result.
+            await admin.send(ExecuteWorkflow(own.event.workflow_id, b"123456"))
+            await play.until("an execution for a later result", partial(are_there, 3))
+            assert await results() == [8, 10, 12]

@@ -1,6 +1,5 @@
 """Strangers' starts and schedules keep no event from being acted on once, and delay no schedule."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -208,13 +207,14 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
         for slot in (0, 1):
             where, length = f"0x{slot:064x}", f"0x{MANY:064x}"
             await on.chain.rpc.request("anvil_setStorageAt", str(on.schedules.address), where, length)
-        every = build_schedule("5s", payload=b"go", overlap="start")
+        every = build_schedule("5s", payload=b"go", overlap="start", catch_up="1h")
         await on.me.send(
             on.schedules.build_create_timed_schedule_call(creator, "single", every, LIMITS, now, ETHER)
         )
         waits = await on.waiting(on.me)
         assert (waits.at_least is None) == is_released
         await on.me.send(CallContract(on.emitter, numbers(1)))
+        await on.play.network.anvil.increase_time(15)
 
         async def both() -> bool:
             by_event = [one for one in await on.started() if one.initiator == waits.address]
@@ -238,7 +238,10 @@ async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
             return len(await on.started()) >= MAX_UNPAID_STARTS
 
         await on.play.until("some starts", are_started)
-        await asyncio.sleep(20)
+        for started in await on.started():
+            await on.play.until_ended(started.execution_id)
+        log = on.play.network.aggregators[0].process.log
+        await on.play.until("the debt to be logged", lambda: Reason.SCHEDULE_UNPAID.code in log.read_text())
         assert len(await on.started()) == MAX_UNPAID_STARTS
         own = await on.waiting(on.me)
         await on.me.send(CallContract(on.emitter, numbers(100, 10)))
@@ -247,3 +250,4 @@ async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
             return sum(one.initiator == own.address for one in await on.started()) == 10
 
         await on.play.until("the creator's own", are_served)
+        assert sum(started.initiator == unpaid.address for started in await on.started()) == MAX_UNPAID_STARTS

@@ -63,7 +63,8 @@ async def test_a_second_agent_signs_nothing_until_the_first_has_gone(workflows: 
                 await first.kill()
                 await starting
                 # What began in the second in which it took over, the first may have signed: its journal says so.
-                await asyncio.sleep(2)
+                await network.anvil.mine()
+                await network.anvil.increase_time(2)
                 assert await play.until_ended(await play.execute(spec)) is ExecutionStatus.COMPLETED
                 assert '"signed"' in second.log.read_text()
             finally:

@@ -11,6 +11,7 @@ import pytest
 from consumer_contracts import deploy_first_remote_deliveries
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from typer.testing import CliRunner
+from waiting import TIMEOUT_S
 
 from hourglass import Consumer
 from hourglass.bus.config import BusConfig
@@ -141,8 +142,14 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
     # An aggregator is killed, and the chain is away for a while: nothing waits at home.
     await two_chains.play.network.aggregators[0].process.stop(at_once=True)
     await two_chains.second.anvil.save_and_stop(tmp_path / "state.json")
-    await two_chains.execute(1_300)
-    await asyncio.sleep(1.0)
+    execution = await two_chains.execute(1_300)
+
+    async def has_delivery_failed() -> bool:
+        survivor = two_chains.play.config.aggregators[1]
+        records = await asyncio.to_thread(fetch_remote_deliveries, survivor, execution, "")
+        return any(record["error"] for record in records)
+
+    await two_chains.play.until("a delivery to fail during the outage", has_delivery_failed)
     await two_chains.second.anvil.restart_from_state(tmp_path / "state.json")
     await two_chains.until(1_300)
     assert await two_chains.rounds() == 2, "each once"
@@ -197,7 +204,12 @@ async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
         return [one and one.status for one in told] == [PhaseStatus.COMPLETED, PhaseStatus.ACTIVE]
 
     await play.until("the second phase", says_why)
-    await asyncio.sleep(2.0)
+
+    async def have_all_operators_refused() -> bool:
+        reasons = await play.reasons(execution, 1)
+        return list(reasons.values()) == [Reason.CHAIN_UNREACHABLE.code] * len(play.network.agents)
+
+    await play.until("every operator to check the condition", have_all_operators_refused)
     assert await says_why(), "nobody can tell yet"
     await two_chains.second.anvil.restart_from_state(tmp_path / "state.json")
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
@@ -215,7 +227,7 @@ async def test_a_contract_that_gets_more_gas_later_gets_what_it_has_missed(two_c
 
     await two_chains.play.until("a refusal", has_failed)
     page = f"{two_chains.play.network.api_url}/console/executions/0x{execution.hex()}"
-    told = await asyncio.to_thread(fetch, Request(page), 10.0, 10.0)
+    told = await asyncio.to_thread(fetch, Request(page), TIMEOUT_S, TIMEOUT_S)
     assert f"contract on chain {two_chains.remote.chain_id}: failing".encode() in told
     await two_chains.name()
     await two_chains.until(555)

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import PATIENCE_S, run
+from commands import run
 from guides import uncomment_funding
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
@@ -57,7 +58,7 @@ def write_down(network: LocalNetwork, project: Path) -> None:
     key.chmod(0o600)
 
 
-@pytest.mark.timeout(3 * PATIENCE_S)
+@pytest.mark.timeout(3 * TIMEOUT_S)
 async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
     assert run("new", "my-oracle", cwd=tmp_path).returncode == 0
     project = tmp_path / "my-oracle"
@@ -81,7 +82,9 @@ async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
             (publish,) = commands[1:]
             await follow([*publish[: publish.index("--deposit")], "--yes"])
             feed = json.loads((project / "addresses.json").read_text("utf-8"))[str(CHAIN_ID)]["Feed"]
-            async with asyncio.timeout(PATIENCE_S):
-                while not (shown := json.loads(await follow(["consumer", feed, "-o", "json"])))["answer"]:
-                    await asyncio.sleep(1)
-    assert 1_000 < float(shown["answer"]) < 10_000
+
+            async def read_price() -> str:
+                return json.loads(await follow(["consumer", feed, "-o", "json"]))["answer"]
+
+            price = await eventually(read_price, "a price in the feed")
+    assert 1_000 < float(price) < 10_000

@@ -12,9 +12,11 @@ from typing import Any
 
 import pytest
 import yaml
+from closed_port import CLOSED_ADDRESS, CLOSED_PORT, CLOSED_URL
 from faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from local_network_driver import LocalNetworkDriver, Start
 from served_signer import move_keys_out
+from waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import default_backend
 from hourglass.errors import ConfigError
@@ -29,7 +31,6 @@ API_KEY, BUS_PASSWORD, TOKEN = "endpoints-own-4b1d", "bus-own-9c2e", "headers-ow
 VARIABLE = "BLS_PASSWORD"
 OWN_FILES = ("*.key", "password*", "config.yaml", "endpoint.headers")
 """Where secrets belong: bare keys, passwords, and settings, in whose URLs the endpoint's and the bus' own stand."""
-NOBODY_LISTENS = 9
 
 
 def forms_of(secret: bytes | str) -> set[bytes]:
@@ -114,7 +115,7 @@ def guard(process: NodeProcess, rpc_url: str, bus_port: int) -> None:
         chain={"rpc_url": f"{rpc_url}/v2/{API_KEY}", "rpc_headers": {"file": str(headers)}},
         bus={
             "url": f"nats://operator:{BUS_PASSWORD}@127.0.0.1:{bus_port}",
-            "connect_timeout_s": 1 if bus_port == NOBODY_LISTENS else 60,
+            "connect_timeout_s": 1 if bus_port == CLOSED_PORT else TIMEOUT_S,
         },
     )
 
@@ -231,10 +232,10 @@ async def fail_to_start(cast: Cast) -> None:
     await refuses_to_start(cast.told, f"{VARIABLE} is not set")
     await refuses_to_start(cast.told, "password is wrong", **{VARIABLE: cast.password + "?"})
     for process in (cast.told, cast.aggregator):
-        guard(process, f"http://127.0.0.1:{NOBODY_LISTENS}", bus)
-        await refuses_to_start(process, "127.0.0.1:9: ConnectionRefusedError", **given)
-        guard(process, cast.endpoint.url, NOBODY_LISTENS)
-        await refuses_to_start(process, "127.0.0.1:9: ", **given)
+        guard(process, CLOSED_URL, bus)
+        await refuses_to_start(process, f"{CLOSED_ADDRESS}: ConnectionRefusedError", **given)
+        guard(process, cast.endpoint.url, CLOSED_PORT)
+        await refuses_to_start(process, f"{CLOSED_ADDRESS}: ", **given)
     spoil(cast.keystore, '"checksum"', '"checksun"')
     await refuses_to_start(cast.told, "missing or damaged", **given)
     spoil(cast.told.log.parent / "config.yaml", "rpc_url:", "rpc_url: ]")

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
+from closed_port import CLOSED_URL
 from local_network_driver import Start
 
 from agent.config import AgentConfig
@@ -39,7 +40,7 @@ def environments_of_children(process: NodeProcess) -> Iterator[bytes]:
 async def test_nodes_do_as_their_environment_says_and_handlers_see_nothing_of_it(
     start: Start, workflows: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("HOURGLASS_CHAIN__RPC_URL", "http://127.0.0.1:9")  # of a node of the user's own
+    monkeypatch.setenv("HOURGLASS_CHAIN__RPC_URL", CLOSED_URL)  # of a node of the user's own
     spec = f"{workflows / 'single.py'}:single"
     play = await start(spec)
 

@@ -8,8 +8,9 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from commands import PATIENCE_S, run
+from commands import run
 from local_network_driver import LocalNetworkDriver
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
@@ -37,6 +38,7 @@ ETHER = 10**18
 async def begin_now(anvil: Anvil) -> None:
     """Set the chain's clock to this machine's, and mine a block for each transaction."""
     await anvil.request("evm_setIntervalMining", 0)
+    # Real time: the chain's clock cannot go back, so this machine's must catch up.
     await asyncio.sleep(1 + await newest(anvil) - time.time())
     await anvil.mine_at(int(time.time()))
     await anvil.set_automine(True)
@@ -59,27 +61,29 @@ async def start(driver: LocalNetworkDriver, spec: str) -> ExecutionId:
 
 async def missed_at_start(network: LocalNetwork, watch: ExecutionId) -> int:
     """Wait for the first value, and count the ticks before it. Those are lost to starting the handlers' processes."""
-    async with asyncio.timeout(PATIENCE_S):
-        while True:
-            for phase in await asyncio.to_thread(fetch_phases, network.api_url, watch, "") or ():
-                known = (phase["ticks"] or {}).get("known", ())
-                if certified := [one["tick"] for one in known if not one["missed"]]:
-                    return min(certified) - 1
-            await asyncio.sleep(0.5)
+
+    async def certified_ticks() -> list[int]:
+        phases = await asyncio.to_thread(fetch_phases, network.api_url, watch, "") or ()
+        known = (tick for phase in phases for tick in (phase["ticks"] or {}).get("known", ()))
+        return [tick["tick"] for tick in known if not tick["missed"]]
+
+    return min(await eventually(certified_ticks, "the first value")) - 1
 
 
 async def mine_slots(anvil: Anvil, began: int) -> None:
     """Mine one block in each slot, but for the one that is missed."""
     for slot in count(1):
+        # Real time: between blocks, nodes must tick by their own clocks.
         await asyncio.sleep(began + slot * BLOCK_S - time.time())
         if slot != MISSED:
             await anvil.mine_at(began + slot * BLOCK_S)
         if slot == REPLACED:
+            # Real time: the lifetime of the replaced block.
             await asyncio.sleep(1)
             await anvil.reorg(1)
 
 
-@pytest.mark.timeout(4 * PATIENCE_S)
+@pytest.mark.timeout(4 * TIMEOUT_S)
 @pytest.mark.slow
 async def test_template_services_miss_no_tick_and_deliver_with_slow_blocks(tmp_path: Path) -> None:
     projects = []
@@ -119,6 +123,7 @@ async def _watch_and_report(
     missed = await missed_at_start(driver.network, watch)
     mining = asyncio.create_task(mine_slots(anvil, int(time.time())))
     try:
+        # Real time: the stream must run through the replaced block and the missed slot.
         await asyncio.sleep(THEFT_S)
         await local.send(addresses["Vault"], "withdraw(uint256)", 5 * ETHER, sender=2)
         await local.until(addresses["Vault"], "paused()(bool)")

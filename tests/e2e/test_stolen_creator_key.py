@@ -130,7 +130,6 @@ class Drill:
 
     async def until_prices(self, *expected: str) -> None:
         async def have_arrived() -> bool:
-            await asyncio.sleep(0.5)
             return await self.prices() == list(expected)
 
         await self.play.until(f"the prices {expected}", have_arrived)
@@ -284,7 +283,6 @@ async def test_pinned_stream_feeds_are_updated_until_the_guardian_stops_them(tmp
         await drill.send(1, drill.guardian, *guard, "stop")
 
         async def is_explained() -> bool:
-            await asyncio.sleep(1.0)
             return Reason.GUARD_STOPPED.code in json.dumps(await drill.ask("why", execution))
 
         await drill.play.until("the stop in `why`", is_explained)

@@ -4,13 +4,33 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from local_network_driver import Start, Witnessing
+from e2e.workflows.steady import INTERVAL_S
+from local_network_driver import LocalNetworkDriver, Start, Witnessing
 
+from hourglass.bus.nats import NatsBus
 from hourglass.monitoring.probe import check_node
 from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.series import decode_series
+from messages.subjects import PHASES
+from messages.wire import decode
 
 pytestmark = pytest.mark.slow
+
+
+AFTER_CLOCK_JUMP = {"HOURGLASS_JOURNAL_TRUSTED_S": "3600"}
+"""Without this setting, an agent would take the test's jumps of the chain's clock for a long downtime."""
+
+
+async def finish_tick(play: LocalNetworkDriver, bus: NatsBus, execution: ExecutionId, tick: int) -> None:
+    """Wait for a tick's certificate, and advance the chain's clock to the start of the next tick."""
+
+    async def is_certified() -> bool:
+        return tick in [decode(kept.data).certified.tick async for kept in bus.read(PHASES.name, ("tick.>",))]
+
+    await play.until(f"the certificate of tick {tick}", is_certified)
+    ends_at = (await play.phase(execution, 0)).started_at + tick * INTERVAL_S
+    await play.network.anvil.increase_time(max(1, ends_at - (await play.chain.head()).timestamp))
 
 
 @pytest.mark.timeout(400)
@@ -20,14 +40,16 @@ async def test_every_node_is_replaced_during_a_continuous_phase_and_no_tick_is_m
     spec = f"{workflows / 'steady.py'}:steady"
     over = tmp_path / "over"
     play = await start(spec, environments=[{"GATE": str(over)}] * 5, aggregators=2, weights=[{1: 200}] * 5)
-    async with witness(play.network) as seen:
+    async with witness(play.network) as seen, NatsBus.connect(play.config.bus) as bus:
         execution = await play.execute(spec)
         await play.until_active(execution, 0)
-        for node in (*play.network.agents, *play.network.aggregators):
+        nodes = (*play.network.agents, *play.network.aggregators)
+        for tick, node in enumerate(nodes, start=1):
+            await finish_tick(play, bus, execution, tick)
             await node.process.stop()
             assert node.process.process is not None
             assert node.process.process.returncode == 0
-            await node.process.start()
+            await node.process.start(AFTER_CLOCK_JUMP if node in play.network.agents else None)
             if node in play.network.aggregators:
                 url = f"http://127.0.0.1:{node.process.ready_text}"
 
@@ -36,9 +58,10 @@ async def test_every_node_is_replaced_during_a_continuous_phase_and_no_tick_is_m
 
                 await play.until(f"{node.name} to be ready", ready)
         over.touch()
+        await finish_tick(play, bus, execution, len(nodes) + 1)
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
         series = decode_series(await play.result(execution, 0))
         assert series.stopped
-        assert series.count > 1
+        assert series.count > len(nodes)
         assert series.missed == ()
         assert seen.slots_signed_twice() == []

@@ -75,7 +75,18 @@ async def test_a_keyed_stream_stays_within_its_share_and_why_explains_its_stall(
             assert (await read_history())[: len(history)] == history
 
             await author.agent(1).stop()
-            await asyncio.sleep(45)  # The last proposals expire meanwhile.
+
+            async def have_proposals_expired() -> bool:
+                # Each aggregator's first proposal is a sample, which has no TTL.
+                subject = f"propose.*.{stream.hex()}.0"
+                if sum((await bus.count_by_subject(PHASES.name, subject)).values()) > len(
+                    network.aggregators
+                ):
+                    return False
+                times = [kept.at async for kept in bus.read(PHASES.name, (subject,))]
+                return max(times) < time.time() - MIN_TTL_S
+
+            await author.until("the last proposals to expire", have_proposals_expired)
             why = await asyncio.to_thread(
                 run, "why", f"0x{stream.hex()}", "--network", str(network.network_file), cwd=tmp_path
             )

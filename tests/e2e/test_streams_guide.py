@@ -6,10 +6,11 @@ import re
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network, until
+from commands import Shell, local_network
 from e2e.test_tutorial import Terminal, wait_for_output
 from foundry import Author
 from guides import blocks, done
+from waiting import eventually_blocking
 
 from hourglass.cli.common.network import load_network, load_paying_account
 from hourglass.cli.local.code_changes import read_consumers
@@ -78,10 +79,12 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
         creator = load_paying_account(load_network(shell.network_file)).address
         assert asyncio.run(read_consumers(shell.network_file, creator, "ticker")) == [feed]
         execution = json.loads(done(shell, f"{execute_again} -o json"))["execution"]
-        until("the price in the feed", lambda: shell.ask("consumer", feed)["answer"] == "5001.00")
+        eventually_blocking(
+            lambda: shell.ask("consumer", feed)["answer"] == "5001.00", "the price in the feed"
+        )
         status = status.replace("EXECUTION", f"{execution} -o json")
-        until(
-            "its status",
+        eventually_blocking(
             lambda: f"kept up to date in {feed}" in json.loads(done(shell, status))[0]["delivery"],
+            "its status",
         )
         assert not done(shell, f"{by_hand.replace('FEED', feed)} --once"), "its price is new enough"

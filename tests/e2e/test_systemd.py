@@ -84,6 +84,7 @@ async def test_release_that_crashes_its_workers_leaves_the_agent_ready(operator:
             return Reason.PERFORMER_CRASHED.code in (await operator.play.reasons(execution, 0)).values()
 
         await operator.play.until("the release to crash", has_crashed)
+    # Real time: the agent's cached readiness must expire.
     await asyncio.sleep(CACHE_TTL_S)
     operator.machine.run(*HOURGLASS, "health", operator.api_url)
 

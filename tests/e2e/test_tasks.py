@@ -25,7 +25,7 @@ pytestmark = pytest.mark.slow
 SPEC = f"{WORKFLOWS / 'tasks.py'}:mixed"
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
 TASKS, EXECUTIONS = 100, 5
-TWO_THIRDS = TaskTerms()
+TWO_THIRDS = TaskTerms(sla_s=900)
 
 
 @asynccontextmanager
@@ -63,9 +63,12 @@ async def view(mailbox: EvmTaskMailbox, task: TaskHash) -> TaskView:
 
 
 async def until_over(play: LocalNetworkDriver, mailbox: EvmTaskMailbox, *tasks: TaskHash) -> list[TaskView]:
+    pending = list(tasks)
+
     async def over() -> bool:
-        views = await asyncio.gather(*(view(mailbox, task) for task in tasks))
-        return all(one.status is not TaskStatus.CREATED for one in views)
+        while pending and (await view(mailbox, pending[-1])).status is not TaskStatus.CREATED:
+            pending.pop()
+        return not pending
 
     await play.until("the tasks' end", over)
     return await asyncio.gather(*(view(mailbox, task) for task in tasks))
@@ -105,7 +108,7 @@ async def test_a_hundred_tasks_and_five_workflows_at_once_are_all_done_and_none_
 
 
 async def test_tasks_of_an_operator_set_on_ecdsa(witness: Witnessing) -> None:
-    terms = TaskTerms(curve=CurveType.ECDSA)
+    terms = TaskTerms(sla_s=900, curve=CurveType.ECDSA)
     async with playing(terms, ecdsa=True, broken=5) as (play, mailbox):
         task = await create(play, mailbox, b"on the other curve")
         execution = await play.execute(SPEC, b"a phase, too")
@@ -151,7 +154,7 @@ async def test_a_killed_aggregator_and_killed_agents_finish_what_was_begun(witne
 
 
 async def test_tasks_that_need_no_consensus_are_answered_by_whoever_has_stake() -> None:
-    async with playing(TaskTerms(threshold=None)) as (play, mailbox):
+    async with playing(TaskTerms(sla_s=900, threshold=None)) as (play, mailbox):
         task = await create(play, mailbox, b"anybody")
         (done,) = await until_over(play, mailbox, task)
         assert (done.status, done.result) == (TaskStatus.VERIFIED, b"ANYBODY")

@@ -3,11 +3,12 @@
 import os
 import signal
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
-from commands import PATIENCE_S, run
+from commands import run
+from forked import hourglass_program
+from waiting import TIMEOUT_S
 
 from hourglass.runtime.process_group import child_process_group
 
@@ -23,7 +24,7 @@ EFFECTS = {
 ONE_OF_THEM = "price-oracle"
 
 
-@pytest.mark.timeout(3 * PATIENCE_S)
+@pytest.mark.timeout(3 * TIMEOUT_S)
 @pytest.mark.parametrize(
     "options",
     [(), pytest.param(("--block-time", "0.2"), marks=pytest.mark.slow)],
@@ -39,7 +40,7 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
     assert made.returncode == 0, made.stderr
     missing, said = set(EFFECTS[template]), ""
     with subprocess.Popen(
-        [sys.executable, "-m", "hourglass.cli", "dev", *options],
+        [hourglass_program(), "dev", *options],
         cwd=tmp_path / "my-service",
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -56,12 +57,12 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
                     break
         finally:
             process.send_signal(signal.SIGINT)
-            process.communicate(timeout=PATIENCE_S)
+            process.communicate(timeout=TIMEOUT_S)
     assert not missing, said
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(3 * PATIENCE_S)
+@pytest.mark.timeout(3 * TIMEOUT_S)
 @pytest.mark.parametrize("template", EFFECTS)
 def test_its_demo_tells_the_same_and_ends_by_itself(template: str, tmp_path: Path) -> None:
     shown = run("demo", template, cwd=tmp_path)

@@ -1,12 +1,11 @@
 """On real contracts and processes, an agent signs nothing on the word of a message or of a third party."""
 
-import asyncio
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from effort import PATIENCE
 from forged_requests import publish, request_for, started_in, with_unsigned_certificate
 from local_network_driver import WORKFLOWS
+from waiting import eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -70,26 +69,28 @@ class Scene:
 
     async def answers(self, started, count):
         """Wait for this many answers about the execution; return each one's reason code or type."""
-        async with asyncio.timeout(30 * PATIENCE):
-            while True:
-                stored = [decode(message.data) async for message in self.bus.read(RESPONSES.name, (">",))]
-                found = [answer for answer in stored if answer.slot.execution_id == started.execution_id]
-                if len(found) >= count:
-                    return [
-                        answer.reason_code if isinstance(answer, Refusal) else type(answer).__name__
-                        for answer in found
-                    ]
-                await asyncio.sleep(0.1)
+
+        async def read_answers():
+            stored = [decode(message.data) async for message in self.bus.read(RESPONSES.name, (">",))]
+            found = [answer for answer in stored if answer.slot.execution_id == started.execution_id]
+            return len(found) >= count and found
+
+        return [
+            answer.reason_code if isinstance(answer, Refusal) else type(answer).__name__
+            for answer in await eventually(read_answers, f"{count} answers")
+        ]
 
     async def results(self, count):
         """Wait for this many completed phases; return their results as numbers."""
-        async with asyncio.timeout(40 * PATIENCE):
-            while True:
-                events = await self.chain.events(0, (await self.chain.head()).number)
-                found = [log.event.result for log in events if isinstance(log.event, PhaseCompleted)]
-                if len(found) >= count:
-                    return [int.from_bytes(result, "big") for result in found]
-                await asyncio.sleep(0.1)
+
+        async def read_results():
+            events = await self.chain.events(0, (await self.chain.head()).number)
+            found = [log.event.result for log in events if isinstance(log.event, PhaseCompleted)]
+            return len(found) >= count and found
+
+        return [
+            int.from_bytes(result, "big") for result in await eventually(read_results, f"{count} results")
+        ]
 
 
 @asynccontextmanager

@@ -16,9 +16,10 @@ from typing import Any
 
 import pytest
 import yaml
-from effort import PATIENCE
+from forked import hourglass_program
 from local_network_driver import Witness
 from system_tools import unavailable
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.ecdsa import address_of
@@ -52,7 +53,7 @@ RELEASES = {
     "f1ac5e8d": "f1ac5e8d91b7ab2a3b2bed64d9f75ad76df3a56c",
     "dbc3f360": "dbc3f360313452fc4ca47799a1bc6b71d21f2429",
 }
-PROGRAMS = {"hourglass": (sys.executable, "-m", "hourglass.cli"), "nats-server": (find_nats_server(),)}
+PROGRAMS = {"hourglass": hourglass_program, "nats-server": find_nats_server}
 NODES = {
     "signer": "hourglass signer serve",
     "operator": "hourglass agent run",
@@ -66,7 +67,7 @@ COLD = "operator-3"
 """This operator removes its account key with the update, while nodes of the earlier release still run."""
 BETWEEN_S = 3.0
 """From the start of one execution to the next."""
-ANSWER_S = 300 * PATIENCE
+ANSWER_S = 5 * TIMEOUT_S
 
 
 def documented(beginning: str, told: Mapping[str, str]) -> list[str]:
@@ -75,7 +76,7 @@ def documented(beginning: str, told: Mapping[str, str]) -> list[str]:
     for path, here in told.items():
         line = line.replace(path, here)
     program, *words = shlex.split(line)
-    return [*PROGRAMS[program], *words]
+    return [PROGRAMS[program](), *words]
 
 
 def remove_account_key(file: Path) -> None:
@@ -196,6 +197,7 @@ class Executions:
     bus: NatsBus
     started: list[ExecutionId] = field(default_factory=list)
     seen: Witness = field(default_factory=Witness)
+    _hurry: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def keep_starting(self, workflow: WorkflowId) -> None:
         secret = bytes.fromhex(self.network.told["user"])
@@ -204,7 +206,17 @@ class Executions:
             receipt = await sender.send(ExecuteWorkflow(workflow, b"ETH/USD"))
             (one,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
             self.started.append(one.execution_id)
-            await asyncio.sleep(BETWEEN_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(BETWEEN_S):
+                    await self._hurry.wait()
+            self._hurry.clear()
+
+    async def run_next(self) -> None:
+        """Start the next execution without the pause, and wait for its end."""
+        before = len(self.started)
+        self._hurry.set()
+        await eventually(lambda: len(self.started) > before, "the next execution to start")
+        await self.ended(self.started[before])
 
     async def read(self) -> None:
         """What the stream holds now."""
@@ -216,16 +228,21 @@ class Executions:
     async def until_signs(self, operator: str) -> None:
         """Wait until this operator's agent has signed in an execution that starts from now on."""
         before = len(self.started)
-        async with asyncio.timeout(ANSWER_S):
-            while not any(one.hex() in self.network.signed_by(operator) for one in self.started[before:]):
-                await asyncio.sleep(0.5)
+        self._hurry.set()
+        await eventually(
+            lambda: any(
+                execution.hex() in self.network.signed_by(operator) for execution in self.started[before:]
+            ),
+            f"a signature of {operator}",
+            timeout_s=ANSWER_S,
+        )
 
     async def ended(self, execution: ExecutionId) -> ExecutionStatus:
-        while True:
-            found = await self.chain.execution(execution)
-            if found is not None and found.status is not ExecutionStatus.RUNNING:
-                return found.status
-            await asyncio.sleep(0.2)
+        async def ended_view() -> Any:
+            view = await self.chain.execution(execution)
+            return view is not None and view.status is not ExecutionStatus.RUNNING and view
+
+        return (await eventually(ended_view, "the execution's end", timeout_s=ANSWER_S)).status
 
 
 @pytest.mark.parametrize(
@@ -240,7 +257,7 @@ async def test_a_network_is_updated_while_executions_run_and_none_fails(
 ) -> None:
     async with network_of(commit, tmp_path) as network, AsyncExitStack() as stack:
         there = "--network", str(network.network_file)
-        old = PROGRAMS["hourglass"]
+        old = sys.executable, "-m", "hourglass.cli"
         hosts = "--host", "localhost", "--host", "127.0.0.1", "--port", str(network.told["port"])
         members = "--operator-set", "1", "--observer", "commands"
         init = "bus", "init", network.told["bus"], *members, *hosts, *there
@@ -271,13 +288,13 @@ async def test_a_network_is_updated_while_executions_run_and_none_fails(
                 upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
                 has_current_machine = commit == RELEASES["dbc3f360"]
                 assert ("upgraded in block" in upgraded) != has_current_machine
-            await asyncio.sleep(5 * BETWEEN_S)
+            for _ in range(5):
+                await executions.run_next()
         finally:
             starting.cancel()
             with suppress(asyncio.CancelledError):
                 await starting
-        async with asyncio.timeout(ANSWER_S):
-            ends = await asyncio.gather(*map(executions.ended, executions.started))
+        ends = await asyncio.gather(*map(executions.ended, executions.started))
         await executions.read()
         assert set(ends) == {ExecutionStatus.COMPLETED}
         assert len(ends) > len(order)

@@ -12,9 +12,9 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from commands import PATIENCE_S
 from e2e.test_tutorial import Terminal, wait_for_output
 from guides import blocks
+from waiting import TIMEOUT_S
 from wheel_samples import write_wheel
 from wheels import copied_source
 
@@ -82,7 +82,7 @@ def write_small_index(folder: Path) -> None:
         wheel.with_name("index.html").write_text(f'<a href="{wheel.name}#sha256={sha256}">{wheel.name}</a>')
 
 
-@pytest.mark.timeout(15 * PATIENCE_S)
+@pytest.mark.timeout(15 * TIMEOUT_S)
 @pytest.mark.parametrize(
     "is_real", [pytest.param(False, marks=pytest.mark.slow), pytest.param(True, marks=pytest.mark.soak)]
 )

@@ -3,14 +3,14 @@
 import asyncio
 import json
 import signal
-import sys
 from pathlib import Path
 from typing import Any
 
 import commands
 import pytest
-from effort import PATIENCE
+from forked import hourglass_program
 from local_network_driver import WEIGHTS, LocalNetworkDriver, Start
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
@@ -76,7 +76,7 @@ async def test_a_silenced_operator_is_named_with_what_was_short_also_once_no_agg
     assert names(why["signed"]) == ["operator-2", "operator-3", "operator-4"]
     assert reasons(why) == {"operator-1": "not_received", "operator-5": "handler_failed"}
     assert (why["stake_signed"], why["stake_total"], why["stake_short"]) == ("520", "1000", "147")
-    assert 0 < why["first_attestation_s"] < 60 * PATIENCE
+    assert 0 < why["first_attestation_s"] < TIMEOUT_S
     assert why["deadline"] - why["started_at"] == 600
     assert why["told_at"] >= why["deadline"]
     assert await ask(play, "debug", "--timeout-analysis", "--workflow-id", "single") == [why]
@@ -185,7 +185,7 @@ async def test_a_followed_workflow_tells_what_happens_as_it_happens(start: Start
     first = await play.execute(spec, b"x")
     await play.until_ended(first)
     follower = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "hourglass.cli", "logs", "--workflow-id", "single", "--follow"),
+        *(hourglass_program(), "logs", "--workflow-id", "single", "--follow"),
         *("-n", str(play.network.network_file), "-o", "json"),
         stdout=asyncio.subprocess.PIPE,
     )
@@ -194,7 +194,7 @@ async def test_a_followed_workflow_tells_what_happens_as_it_happens(start: Start
 
     async def until_told(execution: ExecutionId) -> None:
         assert follower.stdout is not None
-        async with asyncio.timeout(20 * PATIENCE):
+        async with asyncio.timeout(TIMEOUT_S):
             while ("0x" + execution.hex(), "WorkflowCompleted") not in told:
                 row = json.loads(await follower.stdout.readline())
                 told.append((row["execution"], row["what"]))

@@ -7,7 +7,8 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-from commands import Shell, local_network, refusal, run, until
+from commands import Shell, local_network, refusal, run
+from waiting import eventually_blocking
 
 from hourglass.certificate.ecdsa import address_of
 
@@ -49,15 +50,11 @@ def started(shell: Shell) -> str:
 
 
 def wait_until(shell: Shell, execution: str, phase: int, status: str) -> dict[str, Any]:
-    row: dict[str, Any] = {}
-
-    def has_status() -> bool:
-        nonlocal row
+    def row_with_status() -> Any:
         row = shell.ask("status", execution)[phase]
-        return bool(row["status"] == status)
+        return row["status"] == status and row
 
-    until(f"status {status} of phase {phase}", has_status)
-    return row
+    return eventually_blocking(row_with_status, f"status {status} of phase {phase}")
 
 
 # ── validate, without a network ───────────────────────────────────────────────────────────────────────

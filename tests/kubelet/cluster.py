@@ -3,7 +3,6 @@
 import json
 import shutil
 import subprocess
-import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -12,12 +11,12 @@ from typing import Any
 
 import pytest
 from containers.compose import compose_project
-from effort import PATIENCE
 from helm import installed_helm
 from kubelet.programs import install_programs
+from waiting import TIMEOUT_S, eventually_blocking
 
 HERE = Path(__file__).parent
-TIMEOUT_S = 150 * PATIENCE
+CLUSTER_TIMEOUT_S = 2.5 * TIMEOUT_S
 AGENT_IMAGE = "hourglass-agent:latest"
 OWN_BASE, PUBLIC_BASE = "hourglass-base:bookworm", "python:3.11-slim-bookworm"
 """deploy/build-images leaves one of these images, depending on whether it can reach a registry."""
@@ -80,11 +79,13 @@ class Cluster:
 
     def until(self, what: str, holds: Callable[[], bool]) -> None:
         """Wait for a condition. On a timeout, or if the cluster has stopped, fail with its logs."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while not holds():
-            if time.monotonic() > deadline or run_in(self.node, "true").returncode != 0:
-                pytest.fail(f"gave up waiting for {what}\n{self._logs()}")
-            time.sleep(2)
+
+        def holds_while_running() -> bool:
+            if run_in(self.node, "true").returncode != 0:
+                pytest.fail(f"The cluster stopped during the wait for {what}.\n{self._logs()}")
+            return holds()
+
+        eventually_blocking(holds_while_running, what, timeout_s=CLUSTER_TIMEOUT_S, details=self._logs)
 
     def _logs(self) -> str:
         script = (

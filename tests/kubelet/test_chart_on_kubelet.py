@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 import yaml
 from containers.engine import BUILD_IMAGES, BUILT, is_running
-from kubelet.cluster import AGENT_IMAGE, TIMEOUT_S, Cluster, output_of, run_in, running_cluster
+from kubelet.cluster import AGENT_IMAGE, CLUSTER_TIMEOUT_S, Cluster, output_of, run_in, running_cluster
 from system_tools import unavailable
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
@@ -114,7 +114,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def execute(cluster: Cluster) -> str:
     """Execute the workflow, and return its result."""
-    execution = cluster.hourglass("workflow", "execute", "probe", "--timeout", str(TIMEOUT_S))
+    execution = cluster.hourglass("workflow", "execute", "probe", "--timeout", str(CLUSTER_TIMEOUT_S))
     return bytes.fromhex(execution["result"].removeprefix("0x")).decode()
 
 
@@ -150,7 +150,7 @@ def test_release_runs_and_only_startup_settings_replace_the_pod(cluster: Cluster
     run_in(cluster.author, "hourglass", "release", "publish", "--no-wait")  # announces, but finds no quorum
     cluster.until("a waiting release", lambda: first.release_states() == {digest: "waiting_for_approval"})
     change_creator(operators, decisions={digest: "approved"})
-    cluster.hourglass("release", "publish", "--timeout", str(TIMEOUT_S))
+    cluster.hourglass("release", "publish", "--timeout", str(CLUSTER_TIMEOUT_S))
     assert execute(cluster) == "hello"
 
     change_creator(operators, environment={"GREETING": "welcome"})

@@ -13,3 +13,12 @@ async def pulse(ctx: Context) -> bytes:
     """Says what it was asked, after a while."""
     await asyncio.sleep(float(ctx.payload or 0))
     return ctx.payload
+
+
+unanimous = Workflow("unanimous")
+
+
+@unanimous.immediate(operator_set=1, threshold="100%", timeout=600)
+async def echo(ctx: Context) -> bytes:
+    """Return the payload. The phase stays open until the slowest operator has signed."""
+    return ctx.payload

@@ -25,7 +25,7 @@ from hourglass.workflow.identifiers import ExecutionId
 
 CALM_BATCH = 5
 """Executions that are started at once when the storm is over."""
-PATIENCE_S = 2.0 * TIMEOUT_S * ATTEMPTS
+ALL_ENDED_S = 2.0 * TIMEOUT_S * ATTEMPTS
 """By then everything has ended: by its deadlines, if by nothing else."""
 
 
@@ -109,7 +109,7 @@ async def run(plan: Plan, say: Callable[[str], None]) -> Outcome:
                 await _storm(stage, plan, admin, diary)
             diary.note(f"the storm is over, {len(life.history.running)} executions are under way")
             calm = [await life.reset_from_block() for _ in range(CALM_BATCH)]
-            await life.until_ended(calm, PATIENCE_S)
+            await life.until_ended(calm, ALL_ENDED_S)
             diary.note(f"{len(life.history.executions)} executions, {len(life.history.running)} still run")
         facts = await _gather(stage, life, ear, calm, plan.duplicates_allowed)
         broken = judge(facts)

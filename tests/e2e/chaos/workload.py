@@ -6,8 +6,10 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Self
 
+import pytest
 from e2e.chaos.stage import Stage
 from e2e.chaos.story import story
+from waiting import eventually
 
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
@@ -91,11 +93,10 @@ class Life:
                 case Reorged(first_removed):
                     self.history.rewind(first_removed)
 
-    async def until_ended(self, latest: Collection[ExecutionId], patience_s: float) -> None:
+    async def until_ended(self, latest: Collection[ExecutionId], timeout_s: float) -> None:
         """Wait until these have begun and no execution runs, or until all should have ended."""
-        try:
-            async with asyncio.timeout(patience_s):
-                while self.history.running or not self.history.executions.keys() >= set(latest):
-                    await asyncio.sleep(FOLLOW_S)
-        except TimeoutError:
-            return
+        with suppress(pytest.fail.Exception):  # The judge reports the executions that still run.
+            await eventually(
+                lambda: not self.history.running and self.history.executions.keys() >= set(latest),
+                timeout_s=timeout_s,
+            )

@@ -13,6 +13,7 @@ from e2e.strangers.attacks import ATTACKS, Attacker
 from e2e.strangers.service import ETHER, EVERY_S, Service, running
 from rich.console import Console
 from rich.table import Table
+from waiting import TIMEOUT_S
 
 from hourglass.cli.common.signals import run_until_signal
 
@@ -71,7 +72,7 @@ async def _spent_on_strangers(service: Service) -> float:
     found = 0.0
     for one in service.network.aggregators:
         url = f"http://127.0.0.1:{one.process.ready_text}/metrics"
-        with await asyncio.to_thread(urlopen, url, timeout=10) as answer:
+        with await asyncio.to_thread(urlopen, url, timeout=TIMEOUT_S) as answer:
             text = answer.read().decode()
         found += sum(float(line.split()[-1]) for line in text.splitlines() if line.startswith(STRANGERS))
     return found

@@ -15,6 +15,7 @@ from event_emitter import deploy_emitter, numbers
 from fee_vaults import create
 from foundry import Author
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
+from waiting import eventually
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -251,7 +252,6 @@ async def running() -> AsyncIterator[Service]:
             await service.open()
             # A busy local network's blocks are mined in steps, until it has been idle for a moment.
             await asyncio.sleep(BLOCK_S)
-            while not await network.anvil.request("anvil_getAutomine"):
-                await asyncio.sleep(0.01)
+            await eventually(lambda: network.anvil.request("anvil_getAutomine"), "the end of batched mining")
             await network.anvil.request("evm_setIntervalMining", BLOCK_S)
             yield service

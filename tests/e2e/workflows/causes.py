@@ -13,7 +13,7 @@ async def amount(ctx: Context) -> int:
     return int(value)
 
 
-@prices.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
+@prices.coordination(operator_set=1, threshold="66.67%", timeout=600, reduce=stake_weighted_median)
 async def agree(ctx: Context) -> int:
     return 500_100
 

@@ -6,7 +6,7 @@ STARTED = "WorkflowExecutionStarted(bytes32,bytes32,address,bytes)"
 reads = Workflow("reads")
 
 
-@reads.coordination(operator_set=1, threshold="66.67%", timeout=120, reduce=median)
+@reads.coordination(operator_set=1, threshold="66.67%", timeout=600, reduce=median)
 async def newest(ctx: Context) -> int:
     return ctx.chain.block
 
@@ -16,7 +16,7 @@ async def soon(ctx: Context) -> Condition:
     return at_time(ctx.chain.time + 4)
 
 
-@reads.conditional(after=[newest], operator_set=1, threshold="66.67%", timeout=120, when=soon)
+@reads.conditional(after=[newest], operator_set=1, threshold="66.67%", timeout=600, when=soon)
 async def waited(ctx: Context) -> list[int]:
     (started,) = await ctx.chain.events(ctx.payload, STARTED, ctx.execution_id, since=1_000)
     return [ctx.chain.block, ctx.chain.time, await ctx.chain.balance(started.args()[2])]

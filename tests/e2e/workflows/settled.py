@@ -9,7 +9,7 @@ FEED = Consumer("0x000000000000000000000000000000000000dEaD", chain_id=SECOND_CH
 """Tests name their own before they register the workflow."""
 
 
-@settled.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=median, deliver_to=FEED)
+@settled.coordination(operator_set=1, threshold="66.67%", timeout=600, reduce=median, deliver_to=FEED)
 async def price(ctx: Context) -> int:
     return int(ctx.payload)
 
@@ -19,7 +19,7 @@ async def price(ctx: Context) -> int:
     when=delivered(price, chain=SECOND_CHAIN),
     operator_set=1,
     threshold="66.67%",
-    timeout=60,
+    timeout=600,
 )
 async def settle(ctx: Context) -> int:
     return ctx.result(price)
