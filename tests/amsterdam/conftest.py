@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from system_tools import unavailable
+from waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
@@ -116,7 +117,9 @@ async def opened(others: int, weight: int = 1) -> AsyncIterator[Network]:
             rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
         )
         async with EvmChain.connect(config) as chain:
-            yield Network(chain, TransactionSender(chain, deployed.admin, timeout_s=60), keys, deployed)
+            yield Network(
+                chain, TransactionSender(chain, deployed.admin, timeout_s=TIMEOUT_S), keys, deployed
+            )
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from eth_abi.abi import encode
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
@@ -67,7 +68,7 @@ async def test_result_starts_63_phases_after_third_parties_join_the_operator_set
         machine, verifier = await deployed(anvil)
         config = ChainConfig(rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(machine))
         async with EvmChain.connect(config) as chain:
-            sender = TransactionSender(chain, anvil.accounts[0], timeout_s=60)
+            sender = TransactionSender(chain, anvil.accounts[0], timeout_s=TIMEOUT_S)
 
             async def publish(members: int) -> None:
                 for one in SETS:

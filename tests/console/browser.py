@@ -2,9 +2,11 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from typing import Any
 
-from playwright.async_api import Browser, Page, async_playwright
+from playwright.async_api import Browser, BrowserContext, Page, async_playwright
 from system_tools import CHROMIUM, require
+from waiting import TIMEOUT_S
 
 QUIET = (
     "--disable-gpu",
@@ -15,6 +17,7 @@ QUIET = (
     "--disable-sync",
 )
 """It asks nobody for anything but the pages that it is shown."""
+TIMEOUT_MS = 1_000 * TIMEOUT_S
 DESK = {"width": 1280, "height": 800}
 PHONE = {"width": 390, "height": 844}
 Open = Callable[..., Awaitable[Page]]
@@ -24,6 +27,20 @@ Open = Callable[..., Awaitable[Page]]
 def chromium() -> str:
     """Return the browser's path."""
     return require(CHROMIUM)[0]
+
+
+async def new_context(browser: Browser, **settings: Any) -> BrowserContext:
+    """Open a context whose navigations and actions have the tests' timeout."""
+    context = await browser.new_context(**settings)
+    context.set_default_timeout(TIMEOUT_MS)
+    return context
+
+
+async def new_page(browser: Browser, **settings: Any) -> Page:
+    """Open a page in a context of its own, with the tests' timeout."""
+    page = await browser.new_page(**settings)
+    page.set_default_timeout(TIMEOUT_MS)
+    return page
 
 
 @asynccontextmanager

@@ -5,13 +5,11 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from console.browser import DESK, Open, chromium, launched
+from console.browser import DESK, TIMEOUT_MS, Open, chromium, launched, new_context
 from console.scene import Scene, scene
-from effort import PATIENCE
 from playwright.async_api import Browser, Page, expect
 
-expect.set_options(timeout=30_000 * PATIENCE)
-"""Milliseconds for what is to be seen: only a test that fails, or a machine with much else to do, needs them."""
+expect.set_options(timeout=TIMEOUT_MS)
 
 
 @pytest.fixture(scope="session")
@@ -42,7 +40,7 @@ async def visit(browser: Browser) -> AsyncIterator[Open]:
     complaints: list[str] = []
 
     async def opened(url: str, **settings: Any) -> Page:
-        context = await browser.new_context(**({"viewport": DESK} | settings))
+        context = await new_context(browser, **({"viewport": DESK} | settings))
         page = await context.new_page()
         page.on("console", lambda message: complaints.append(message.text))
         page.on("pageerror", lambda error: complaints.append(str(error)))
@@ -53,4 +51,8 @@ async def visit(browser: Browser) -> AsyncIterator[Open]:
         return page
 
     yield opened
-    assert not complaints
+    during_test = list(complaints)
+    # An open page would keep reconnecting to its port, which another test may get.
+    for context in browser.contexts:
+        await context.close()
+    assert not during_test

@@ -5,6 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
+from waiting import TIMEOUT_S, eventually
+
 from aggregator.api import serve_status
 from aggregator.approvals import Approvals
 from aggregator.config import ConsoleConfig
@@ -51,18 +53,16 @@ class Scene:
     async def completed(self, payload: bytes) -> ExecutionId:
         """An execution that went well."""
         execution = await self.network.execute(payload)
-        assert (await self.network.ended(execution)).status is ExecutionStatus.COMPLETED
+        assert (await self.network.ended(execution, TIMEOUT_S)).status is ExecutionStatus.COMPLETED
         return execution
 
     async def failed(self) -> ExecutionId:
         """One whose second phase found no quorum by its deadline."""
         execution = await self.network.execute(UNSURE)
-        while self.network.status(execution, 0) is not PhaseStatus.COMPLETED or (
-            len(self.network.refusals(execution)) < len(PRICES) - 1
-        ):
-            await asyncio.sleep(0.01)
+        await eventually(lambda: self.network.status(execution, 0) is PhaseStatus.COMPLETED, "phase 0")
+        await eventually(lambda: len(self.network.refusals(execution)) >= len(PRICES) - 1, "the refusals")
         self.network.ledger.advance(61)
-        assert (await self.network.ended(execution)).status is ExecutionStatus.FAILED
+        assert (await self.network.ended(execution, TIMEOUT_S)).status is ExecutionStatus.FAILED
         return execution
 
 
@@ -72,8 +72,7 @@ async def scene(name: str = "price-oracle") -> AsyncIterator[Scene]:
     gate = asyncio.Event()
     honest, dissenting = _workflow(name, gate, 0), _workflow(name, gate, -3)
     async with memory_network(honest, others={SECOND_OPINION: dissenting}) as network:
-        while not network.aggregator_nodes:
-            await asyncio.sleep(0.01)
+        await eventually(lambda: network.aggregator_nodes, "the aggregator")
         yield Scene(network, gate)
 
 

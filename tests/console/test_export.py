@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from closed_port import CLOSED_URL
 from commands import refusal, run
 from console.scene import Scene
 
@@ -13,7 +14,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 async def _export(folder: Path, aggregators: list[str], *arguments: str) -> subprocess.CompletedProcess[str]:
-    chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 31_337, "state_machine": "0x" + "aa" * 20}
+    chain = {"rpc_url": CLOSED_URL, "chain_id": 31_337, "state_machine": "0x" + "aa" * 20}
     network = folder / "network.yaml"
     network.write_text(yaml.safe_dump({"chain": chain, "aggregators": aggregators}))
     return await asyncio.to_thread(run, "export", "--html", *arguments, "--network", str(network), cwd=folder)
@@ -23,7 +24,7 @@ async def test_an_execution_is_saved_as_a_file_that_needs_nothing_else(shown: Sc
     execution = await shown.completed(b"ETH/USD")
     url = shown.url.removesuffix("/console/")
     # One that is down is passed over.
-    finished = await _export(tmp_path, ["http://127.0.0.1:1", url], "0x" + execution.hex(), "saved.html")
+    finished = await _export(tmp_path, [CLOSED_URL, url], "0x" + execution.hex(), "saved.html")
     assert finished.returncode == 0, finished.stderr
     page = (tmp_path / "saved.html").read_text("utf-8")
     assert "ETH/USD=5001" in page
@@ -34,6 +35,6 @@ async def test_an_execution_is_saved_as_a_file_that_needs_nothing_else(shown: Sc
 @pytest.mark.slow
 async def test_what_no_aggregator_knows_is_refused_with_what_each_says(shown: Scene, tmp_path: Path) -> None:
     url = shown.url.removesuffix("/console/")
-    said = refusal(await _export(tmp_path, ["http://127.0.0.1:1", url], "0x" + "00" * 32))
-    assert "http://127.0.0.1:1 is unreachable" in said
+    said = refusal(await _export(tmp_path, [CLOSED_URL, url], "0x" + "00" * 32))
+    assert f"{CLOSED_URL} is unreachable" in said
     assert f"{url} does not know this execution" in said

@@ -5,11 +5,11 @@ import time
 from pathlib import Path
 
 import pytest
-from console.browser import DESK, PHONE, Open
+from console.browser import DESK, PHONE, Open, new_context, new_page
 from console.scene import HELD, Scene, scene, served
-from effort import PATIENCE
 from evidence_cases import equivocation
 from playwright.async_api import Browser, Page, Route, expect
+from waiting import TIMEOUT_S, eventually
 
 from aggregator.config import ConsoleConfig
 from hourglass import TaskContext, Workflow
@@ -50,8 +50,7 @@ async def test_the_list_grows_by_itself(shown: Scene, visit: Open) -> None:
 
 async def test_as_long_as_the_chain_is_being_read_pages_say_so(shown: Scene, visit: Open) -> None:
     node = shown.network.aggregator_nodes[0]
-    while node.feed.head is None:
-        await asyncio.sleep(0.01)
+    await eventually(lambda: node.feed.head is not None, "the first block")
     node.feed.head = None
     page = await visit(shown.url)
     await expect(page.locator("#head")).to_contain_text("Syncing with the chain")
@@ -77,7 +76,7 @@ async def test_more_open_pages_than_a_browser_has_connections_load_and_follow(
     shown: Scene, browser: Browser
 ) -> None:
     """Six for each server, and a page that is followed holds one."""
-    context = await browser.new_context()
+    context = await new_context(browser)
     for _ in range(8):
         page = await context.new_page()
         await page.goto(shown.url)
@@ -108,12 +107,14 @@ async def test_a_page_follows_over_a_slow_line_while_there_is_always_something_n
     changes = shown.network.aggregator_nodes[0].edges.changes
 
     async def slowly(route: Route) -> None:
+        # Real time: the slow connection is the fault.
         await asyncio.sleep(1)
         await route.continue_()
 
     async def something_new() -> None:
         while True:
             changes.notify()
+            # Real time: the steady changes are the load.
             await asyncio.sleep(0.1)
 
     await page.route(shown.url, slowly)
@@ -133,6 +134,7 @@ async def test_a_page_that_takes_the_aggregator_long_is_asked_for_more_seldom(
     async def slowly(route: Route) -> None:
         nonlocal asked
         asked += 1
+        # Real time: the slow aggregator is the fault.
         await asyncio.sleep(0.5)
         await route.continue_()
 
@@ -140,13 +142,14 @@ async def test_a_page_that_takes_the_aggregator_long_is_asked_for_more_seldom(
     began = time.monotonic()
     while (watched_s := time.monotonic() - began) < 8 or asked < 2:
         shown.network.aggregator_nodes[0].edges.changes.notify()
+        # Real time: the steady changes are the load, and a slower machine only lowers the request rate.
         await asyncio.sleep(0.1)
     assert asked <= 6 * watched_s / 8, "of some 14 times in 8 s that there was something new"
     await page.unroute_all(behavior="wait")
 
 
 async def test_a_page_is_live_again_after_one_look_that_failed(shown: Scene, browser: Browser) -> None:
-    page = await browser.new_page()
+    page = await new_page(browser)
     await page.goto(shown.url)
     pulse = page.locator(".pulse")
     await expect(pulse).to_have_text("Live")
@@ -165,7 +168,7 @@ async def test_an_open_page_asks_for_the_token_when_its_time_is_over(
     file = tmp_path / "token"
     file.write_text("a token that nobody guesses")
     async with served(shown, ConsoleConfig(token_file=file)) as url:
-        page = await browser.new_page()
+        page = await new_page(browser)
         await page.goto(f"{url}/console/operators")
         await page.get_by_label("Token").fill("a token that nobody guesses")
         await page.keyboard.press("Enter")
@@ -190,9 +193,7 @@ async def test_a_failed_execution_says_whose_answers_were_missing(shown: Scene, 
 async def test_a_command_that_a_page_names_can_be_copied(shown: Scene, visit: Open) -> None:
     execution = await shown.failed()
     remembered = shown.network.aggregator_nodes[0].phases.closed_sessions
-    async with asyncio.timeout(10 * PATIENCE):
-        while len(remembered) < 2:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: len(remembered) >= 2, "both phases to close")
     remembered.clear()
     page = await visit(shown.page_of(execution), viewport=PHONE)
     await expect(page.locator("#why code")).to_contain_text(f"--execution-id 0x{execution.hex()}")
@@ -204,15 +205,14 @@ async def test_a_phase_that_could_not_start_says_why_and_sends_nobody_to_look_fo
 ) -> None:
     network = shown.network
     execution = await network.execute(HELD)
-    while network.status(execution, 1) is not PhaseStatus.COMPLETED:
-        await asyncio.sleep(0.01)
+    await eventually(lambda: network.status(execution, 1) is PhaseStatus.COMPLETED, "phase 1")
 
     def stale(*_: object) -> None:
         raise revert_error("TableStale", 2, 1)
 
     monkeypatch.setattr("hourglass.testing.fakes.chain.transitions.require_fresh_table", stale)
     shown.gate.set()
-    await network.ended(execution)
+    await network.ended(execution, TIMEOUT_S)
     page = await visit(shown.page_of(execution))
     why = page.locator("#why")
     await expect(why).to_contain_text("publish could not start")
@@ -277,7 +277,7 @@ async def test_a_saved_execution_opens_without_a_server(
         await page.get_by_role("link", name="Save as a file").click()
     saved = tmp_path / "execution.html"
     await (await download.value).save_as(saved)
-    context = await browser.new_context(offline=True)
+    context = await new_context(browser, offline=True)
     alone = await context.new_page()
     asked: list[str] = []
     alone.on("request", lambda request: asked.append(request.url))
@@ -314,9 +314,8 @@ async def test_plain_tasks_have_a_page_of_their_own(visit: Open) -> None:
         return ctx.payload.replace(b"?", b"!")
 
     async with memory_network(tasks) as network:
-        while not network.aggregator_nodes:
-            await asyncio.sleep(0.01)
-        await network.task_ended(network.create_task(b"how much?"))
+        await eventually(lambda: network.aggregator_nodes, "the aggregator")
+        await network.task_ended(network.create_task(b"how much?"), TIMEOUT_S)
         page = await visit(f"http://127.0.0.1:{network.aggregator_nodes[0].port}/console/tasks")
         await expect(page.locator(".executions tbody tr")).to_contain_text("how much?")
         await page.get_by_role("link", name="TaskMailbox task").click()

@@ -9,8 +9,8 @@ import pytest
 from aiohttp import ClientSession
 from console.browser import Open
 from console.scene import HELD, Scene
-from effort import PATIENCE
 from playwright.async_api import expect
+from waiting import TIMEOUT_S
 
 from aggregator.console import routes
 from aggregator.console.rendering import render_chunks
@@ -23,7 +23,7 @@ async def test_a_node_that_stops_lets_go_of_open_pages(shown: Scene) -> None:
         assert (await stream.content.readline()) == b"event: change\n"
         (node,) = shown.network.aggregators
         node.cancel()
-        async with asyncio.timeout(10 * PATIENCE):
+        async with asyncio.timeout(TIMEOUT_S):
             await stream.read()
             await asyncio.wait([node])
 
@@ -40,7 +40,7 @@ async def test_more_pages_than_a_node_can_serve_are_told_so(
 
 async def test_who_asks_for_a_stream_s_headers_alone_is_no_open_page(shown: Scene) -> None:
     async with (
-        asyncio.timeout(10 * PATIENCE),
+        asyncio.timeout(TIMEOUT_S),
         ClientSession() as session,
         session.head(shown.url + "events") as answer,
     ):

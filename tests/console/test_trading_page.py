@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 from commands import local_network
-from effort import PATIENCE
+from console.browser import TIMEOUT_MS, new_page
 from playwright.async_api import Browser, Page, expect
 from system_tools import unavailable
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules
@@ -24,6 +25,7 @@ from hourglass.cli.local.project import LocalProject
 from hourglass.operations.project.templates import write_project
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
+from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 
@@ -69,14 +71,19 @@ def build(project: Path, rpc_url: str, chain_id: int, ports: tuple[int, ...]) ->
     urls = str([f"http://127.0.0.1:{port}" for port in ports])
     changes = {"31337": str(chain_id), "http://127.0.0.1:8545": rpc_url, '["http://127.0.0.1:9080"]': urls}
     rebuild(project, changes)
+    check = "--noEmit --strict --skipLibCheck --module nodenext --target es2022 --resolveJsonModule main.ts"
+    run_tool(project, PACKAGES / ".bin" / "tsc", *check.split())
 
 
 def rebuild(project: Path, changes: dict[str, str]) -> None:
+    """Bundle the page with other values in its settings. The types stay those that `build` checks."""
     edit(project / "web" / "config.ts", changes)
-    check = "--noEmit --strict --skipLibCheck --module nodenext --target es2022 --resolveJsonModule main.ts"
-    for command in ([PACKAGES / ".bin" / "tsc", *check.split()], ["npm", "run", "build"]):
-        done = subprocess.run(command, cwd=project / "web", capture_output=True, text=True)
-        assert done.returncode == 0, done.stdout + done.stderr
+    run_tool(project, "npm", "run", "build")
+
+
+def run_tool(project: Path, *command: str | Path) -> None:
+    done = subprocess.run(command, cwd=project / "web", capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @asynccontextmanager
@@ -86,17 +93,33 @@ async def opened(browser: Browser, project: Path) -> AsyncIterator[Page]:
     application.add_routes([web.static("/", project / "web" / "public")])
     runner = web.AppRunner(application)
     await runner.setup()
-    page = await browser.new_page(viewport={"width": 820, "height": 400})
+    page = await new_page(browser, viewport={"width": 820, "height": 400})
     page.on("pageerror", lambda error: errors.append(str(error)))
     try:
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         await page.goto(f"http://127.0.0.1:{runner.addresses[0][1]}/index.html")
-        await expect(page.locator("#status")).to_contain_text("verified here", timeout=90_000 * PATIENCE)
+        await expect(page.locator("#status")).to_contain_text("verified here", timeout=2 * TIMEOUT_MS)
         yield page
     finally:
         await page.close()
         await runner.cleanup()
     assert not errors
+
+
+async def until_later_price(page: Page, chain: DevelopmentChain) -> None:
+    """Wait until the page shows a price whose tick has not begun yet."""
+    await chain.mine()
+    now = int((await chain.request("eth_getBlockByNumber", "latest", False))["timestamp"], 16)
+    times = await page.evaluate(
+        "times => times.map(time => new Date(time * 1000).toLocaleTimeString())",
+        list(range(now + 2, now + 2 + int(TIMEOUT_S))),
+    )
+
+    async def is_shown() -> bool:
+        status = await page.locator("#status").inner_text()
+        return any(f"for {time}, and verified here" in status for time in times)
+
+    await eventually(is_shown, "a later price")
 
 
 async def trade(page: Page, button: str, outcome: str) -> None:
@@ -172,12 +195,12 @@ async def test_page_and_event_source_outlast_aggregators(
             await page.wait_for_function("seen > 0")
             first, second = (node.process for node in network.aggregators)
             await first.stop(at_once=True)
-            await asyncio.sleep(8)
+            await until_later_price(page, network.anvil)
             await trade(page, "Buy 1 SOL/USD", r"Bought 1 SOL/USD at \$7\.00")
             await second.stop(at_once=True)
             await expect(page.locator("#status")).to_contain_text(re.compile("stopped|No prices"))
             await expect(page.get_by_role("button", name="Buy 1 SOL/USD")).to_be_disabled()
             await page.evaluate("seen = 0")
             await first.start()
-            await page.wait_for_function("seen > 0", timeout=60_000 * PATIENCE)
+            await page.wait_for_function("seen > 0")
             await trade(page, "Sell 1 SOL/USD", r"Sold 1 SOL/USD at \$7\.00")

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 import yaml
 from golden.stored import DATA, StoredBus, aggregator, chain
+from waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.cli.app import main
@@ -60,9 +61,8 @@ def ask(network_file: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
     monkeypatch.setattr(NatsBus, "connect", lambda _: nullcontext(StoredBus()))
     monkeypatch.setenv("COLUMNS", str(UNLIMITED_WIDTH))
     monkeypatch.setattr(out, "width", UNLIMITED_WIDTH)
-    monkeypatch.setattr(
-        status_client, "API_TIMEOUT_S", 60.0
-    )  # A busy machine must not look like a silent aggregator.
+    # A busy machine must not look like a silent aggregator.
+    monkeypatch.setattr(status_client, "API_TIMEOUT_S", TIMEOUT_S)
 
     def asked(*arguments: str, code: int = 0) -> str:
         monkeypatch.setattr(sys, "argv", ["hourglass", *arguments])

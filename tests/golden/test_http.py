@@ -1,12 +1,11 @@
 """The fields that an aggregator answers over HTTP, in their order. `test_aggregator_status` has their values."""
 
-import asyncio
 import json
 from typing import Any
 
 import aiohttp
-from effort import PATIENCE
 from golden.conftest import Same
+from waiting import eventually
 
 from hourglass import Context, Workflow
 from hourglass.testing.network import memory_network
@@ -42,12 +41,12 @@ async def test_an_execution_and_the_node_itself(same: Same) -> None:
             async with session.get(url) as answered:
                 return await answered.json()
 
-        async with asyncio.timeout(20 * PATIENCE):
-            while True:
-                status, found = await got("/status"), await got(f"/executions/0x{execution.hex()}")
-                refused = [one["reason"] for each in status["open_phases"] for one in each["operators"]]
-                if refused and all(refused) and "mined" in found["phases"][0]["journey"]:
-                    break
-                await asyncio.sleep(0.05)
+        async def read_final_responses() -> tuple[Any, Any] | None:
+            status, found = await got("/status"), await got(f"/executions/0x{execution.hex()}")
+            refused = [one["reason"] for each in status["open_phases"] for one in each["operators"]]
+            is_final = refused and all(refused) and "mined" in found["phases"][0]["journey"]
+            return (status, found) if is_final else None
+
+        status, found = await eventually(read_final_responses, "every operator's refusal")
     same("http-status.json", json.dumps(form(status), indent=1).encode())
     same("http-execution.json", json.dumps(form(found), indent=1).encode())
