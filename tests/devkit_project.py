@@ -15,9 +15,11 @@ from typing import Any
 
 import pytest
 import yaml
-from effort import PATIENCE
+from closed_port import CLOSED_URL
+from forked import hourglass_program
 from leftover_processes import is_there
 from vectors import load
+from waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.keystores.bn254 import Bn254Keystore, write_keystore
@@ -26,7 +28,6 @@ from hourglass.keystores.ethereum import write_ethereum_keystore
 ROOT = Path(__file__).parents[1]
 TEMPLATE = ROOT / "deploy" / "devkit"
 HOURGLASS = Path(sys.executable).parent / "hourglass"
-PATIENCE_S = 90.0 * PATIENCE
 AVS = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8"
 KEYS = (
     "0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80",
@@ -48,10 +49,9 @@ OPERATORS = (
 )
 PASSWORD, SALT, IV = "testpass", bytes(32), bytes(16)
 LIGHT_SCRYPT_N = 2**4
-NOWHERE = "http://127.0.0.1:1"
 
 
-def context(rpc_url: str = NOWHERE, **changes: Any) -> dict[str, Any]:
+def context(rpc_url: str = CLOSED_URL, **changes: Any) -> dict[str, Any]:
     """A context of version 0.1.2, as a newly created project has it, with both of its chains at one endpoint."""
     chain = {"chain_id": 31337, "rpc_url": rpc_url, "fork": {"block": 1, "url": "", "block_time": 3}}
     operators = [
@@ -142,7 +142,7 @@ class Project:
 
     def environment(self, **more: str) -> dict[str, str]:
         """With this checkout's command."""
-        return {**os.environ, "HOURGLASS": str(HOURGLASS), "COLUMNS": "240", **more}
+        return {**os.environ, "HOURGLASS": hourglass_program(), "COLUMNS": "240", **more}
 
     def run(self, script: str, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
         """Run a script to its end."""
@@ -151,7 +151,7 @@ class Project:
             cwd=self.folder,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=2 * TIMEOUT_S,
             env=self.environment(**environment),
             check=False,
         )
@@ -201,7 +201,8 @@ def running(project: Project) -> Iterator[Nodes]:
     process = subprocess.Popen(
         project.command("run", project.context_json, "go"),
         cwd=project.folder,
-        env=project.environment(),
+        # A forked command would have neither this group nor the ignored signal.
+        env=project.environment(HOURGLASS=str(HOURGLASS)),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
@@ -225,7 +226,7 @@ def running(project: Project) -> Iterator[Nodes]:
     finally:
         if process.poll() is None:
             process.send_signal(signal.SIGINT)
-        process.communicate(timeout=PATIENCE_S)
+        process.communicate(timeout=2 * TIMEOUT_S)
         guard.kill()
         guard.communicate()
 

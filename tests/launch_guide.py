@@ -16,9 +16,9 @@ from tempfile import TemporaryFile
 from typing import Any
 
 import yaml
-from commands import PATIENCE_S
-from guides import ROOT
+from guides import ROOT, paced
 from real_safe import RealSafe
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.runtime.process_group import child_process_group, stop_process
 from hourglass.testing.development_chain import DevelopmentChain
@@ -204,11 +204,26 @@ class Reader:
             if words[1:3] == ["fees", "withdraw"] and terminal.name.startswith("aggregator"):
                 terminal.node.send_signal(signal.SIGTERM)
                 assert await terminal.node.wait() == 0
-            async with asyncio.timeout(PATIENCE_S):
-                while not _lookup(REPEATED, line, lambda _: True)(said := await self.run(terminal, words)):
-                    await asyncio.sleep(1)
+            said = await self.repeat(
+                line, partial(self.run, terminal, words), _lookup(REPEATED, line, lambda _: True)
+            )
             for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
                 self._note_printed(name, line, said)
+
+    async def repeat(
+        self, line: str, run: Callable[[], Awaitable[str]], is_expected: Callable[[str], object]
+    ) -> str:
+        """Run a command until its output is the expected one, and return that output."""
+        output = ""
+
+        async def check() -> object:
+            nonlocal output
+            output = await run()
+            return is_expected(output)
+
+        # All operators run a command at the same time, and some commands wait for several transactions.
+        await eventually(paced(check), f"`{line}`", timeout_s=2 * TIMEOUT_S, details=lambda: output)
+        return output
 
     def _note_printed(self, name: str, line: str, said: str) -> None:
         for chain in self.chains if "$CHAIN" in PRINTED[name] else ("",):
@@ -249,7 +264,7 @@ class Reader:
         log = self.stack.enter_context((self.folder.parent / f"{name}.log").open("w+b"))
         terminal.node, output = await self.spawn(terminal, words, log)
         said = ""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while ready not in said:
                 said += (more := (await output.readline()).decode())
                 assert more, f"{words} ended:\n{said}{await asyncio.to_thread(Path(log.name).read_text)}"

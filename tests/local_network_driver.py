@@ -6,14 +6,16 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any, Protocol
 
-from network_driver import PATIENCE_S, NetworkDriver
+from network_driver import NetworkDriver
+from waiting import eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network import load_network
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.deployment import OperatorSetRef
-from hourglass.testing.local_network import LocalNetwork
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.identifiers import Address
 from messages.subjects import RESPONSES
@@ -22,6 +24,7 @@ from messages.wire import decode
 
 WORKFLOWS = Path(__file__).parent / "e2e" / "workflows"
 WEIGHTS = (400, 250, 150, 120, 80)
+PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
 
 
 class LocalNetworkDriver(NetworkDriver):
@@ -34,6 +37,18 @@ class LocalNetworkDriver(NetworkDriver):
     def agent(self, number: int) -> NodeProcess:
         """The process of operator-<number>."""
         return self.network.agents[number - 1].process
+
+
+@asynccontextmanager
+async def start_serving(*specs: str, **plan: Any) -> AsyncIterator[LocalNetworkDriver]:
+    """Start five operators that all serve these workflows, for a file's tests to share."""
+    operators = tuple(
+        OperatorPlan(f"operator-{number}", weight, specs) for number, weight in enumerate(WEIGHTS, start=1)
+    )
+    async with start_local(NetworkPlan(operators, pace=PACE, **plan)) as network:
+        config = load_network(network.network_file)
+        async with EvmChain.connect(config.chain) as chain:
+            yield LocalNetworkDriver(network, chain, config)
 
 
 class Witness:
@@ -52,9 +67,10 @@ class Witness:
 
     async def until_heard(self, *operators: Address) -> None:
         """Wait for an attestation of each operator. The witness may hear it later than the aggregators."""
-        async with asyncio.timeout(PATIENCE_S):
-            while not {one.operator for one in self.attestations} >= set(operators):
-                await asyncio.sleep(0.05)
+        await eventually(
+            lambda: {attestation.operator for attestation in self.attestations} >= set(operators),
+            "each operator's attestation",
+        )
 
     def slots_signed_twice(self) -> list[Attestation]:
         """Attestations of an operator that has signed another result in the same slot, or another signature."""

@@ -1,13 +1,11 @@
 """Starts executions in any running network, wherever its nodes run, and waits for what follows."""
 
 import asyncio
-import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import pytest
-from effort import PATIENCE, poll_interval_s
+from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
@@ -23,7 +21,6 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
-PATIENCE_S = 60.0 * PATIENCE
 LAST_WORDS = 3_000
 """Characters of a node's log that are shown."""
 
@@ -37,7 +34,7 @@ class NetworkDriver:
     admin: Account
     logs: Callable[[], Mapping[str, str]]
     """Every node's, by name: what to look at when something went wrong."""
-    patience_s: float = PATIENCE_S
+    patience_s: float = TIMEOUT_S
 
     async def execute(self, spec: str, payload: bytes = b"") -> ExecutionId:
         """Register a workflow and start it."""
@@ -47,17 +44,14 @@ class NetworkDriver:
         (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
         return started.execution_id
 
-    async def until(self, what: str, holds: Callable[[], Awaitable[bool]]) -> None:
-        """Wait for a condition; when it does not come, fail with every node's log."""
-        began = time.monotonic()
-        try:
-            async with asyncio.timeout(self.patience_s):
-                while not await holds():
-                    await asyncio.sleep(poll_interval_s(time.monotonic() - began))
-        except TimeoutError:
-            logs = "\n".join(f"── {name}\n{text[-LAST_WORDS:]}" for name, text in self.logs().items())
-            pytest.fail(f"waited {self.patience_s:.0f} s for: {what}\n{logs}")
+    async def until(self, what: str, holds: Callable[[], object]) -> None:
+        """Wait for a plain or async condition; when it does not come, fail with every node's log."""
+        await eventually(holds, what, timeout_s=self.patience_s, details=self._format_logs)
+        # Real time: anvil has no event for the moment from which every call sees a new block.
         await asyncio.sleep(PUBLISH_S)
+
+    def _format_logs(self) -> str:
+        return "\n".join(f"── {name}\n{text[-LAST_WORDS:]}" for name, text in self.logs().items())
 
     async def until_ended(self, execution_id: ExecutionId) -> ExecutionStatus:
         """Wait for the end of an execution, and say which.

@@ -1,17 +1,16 @@
 """Lets one operator of the launch guide follow the operator quickstart instead, with a Safe as its account."""
 
-import asyncio
 import re
 import shlex
 import shutil
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from string import Template
 from typing import Any
 
 import yaml
 from aiohttp import web
-from commands import PATIENCE_S
 from guides import blocks
 from launch_guide import BATCH_FILE, Reader, Terminal
 from real_safe import RealSafe
@@ -81,9 +80,11 @@ class QuickstartReader(Reader):
 
     async def _repeat_until(self, line: str, pattern: str = "") -> None:
         """Run a command until it succeeds with this pattern in its output."""
-        async with asyncio.timeout(PATIENCE_S):
-            while not re.search(pattern, await self._run_at_home(line)) or self._terminal.exit_code:
-                await asyncio.sleep(1)
+        await self.repeat(
+            line,
+            partial(self._run_at_home, line),
+            lambda said: re.search(pattern, said) and not self._terminal.exit_code,
+        )
 
     async def _join(self) -> None:
         self._home.mkdir(mode=0o700)
@@ -91,13 +92,12 @@ class QuickstartReader(Reader):
         (shown,) = hourglass_commands(PAGE, "## 2. Join the AVS")
         # The launch guide's test expects operators with equal stakes.
         join = shown.replace("--allocate 10%", "--allocate 50%")
-        async with asyncio.timeout(PATIENCE_S):
-            while True:
-                said = await self._run_at_home(join)
-                waits = re.findall(r"Waiting for ([\w ]+):", said)
-                if waits == ["bus credentials"] and not BATCH_FILE.search(said):
-                    break
-                await asyncio.sleep(1)
+
+        def needs_only_credentials(said: str) -> bool:
+            waits = re.findall(r"Waiting for ([\w ]+):", said)
+            return waits == ["bus credentials"] and not BATCH_FILE.search(said)
+
+        said = await self.repeat(join, partial(self._run_at_home, join), needs_only_credentials)
         self._note_printed("BUS_KEYS", join, said)
 
     async def _configure(self) -> None:

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-from local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Start, Witnessing, witnessing
+from local_network_driver import PACE, WEIGHTS, WORKFLOWS, LocalNetworkDriver, Start, Witnessing, witnessing
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
@@ -53,7 +53,7 @@ async def start() -> AsyncIterator[Start]:
                 secured=secured,
                 collector=collector,
                 block_s=block_s,
-                pace=pace or {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5},
+                pace=pace or PACE,
             )
             network = await stack.enter_async_context(start_local(plan))
             config = load_network(network.network_file)

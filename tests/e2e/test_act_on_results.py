@@ -4,7 +4,6 @@ import asyncio
 import os
 import re
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -12,10 +11,12 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import PATIENCE_S, Shell, local_network, until
+from commands import Shell, local_network
 from fee_vaults import open_vault
+from forked import search_path
 from foundry import COMPILER, Author, forge
 from guides import ROOT, blocks
+from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network, load_paying_account
@@ -66,13 +67,12 @@ class Reader:
             "OWNER": OWNER,
         }.items():
             told = told.replace(placeholder, value)
-        tools = f"{Path(sys.executable).parent}:{forge().parent}"
         with subprocess.Popen(
             ["bash", "-c", f"exec {told}"],
             cwd=self.shell.folder,
             stdout=subprocess.PIPE,
             text=True,
-            env={**os.environ, **COMPILER, "PATH": f"{tools}:{os.environ['PATH']}", "COLUMNS": "240"},
+            env={**os.environ, **COMPILER, "PATH": f"{forge().parent}:{search_path()}", "COLUMNS": "240"},
         ) as process:
             try:
                 yield process
@@ -82,7 +82,7 @@ class Reader:
     def run(self, line: str, address: str = "0x…") -> str:
         """What it prints until its end."""
         with self.running(line, address) as process:
-            printed, _ = process.communicate(timeout=PATIENCE_S)
+            printed, _ = process.communicate(timeout=TIMEOUT_S)
         assert process.returncode == 0, f"{line}\n{printed}"
         return printed
 
@@ -139,7 +139,7 @@ def test_the_guide_delivers_a_price_to_a_guarded_consumer_and_a_guarded_feed(rea
     executed = reader.run(execute)
     assert "COMPLETED" in executed
     read = read.replace("CONSUMER", board).replace("RPC_URL", reader.chain["rpc_url"])
-    until("the price in the consumer", lambda: reader.author.cast(read) == 500_100)
+    eventually_blocking(lambda: reader.author.cast(read) == 500_100, "the price in the consumer")
     execution = re.findall(r"0x\w{64}", executed)[0]
     reader.run(why.replace("EXECUTION", execution))
     assert re.search(r"^state +delivered$", reader.run(deliver.replace("EXECUTION", execution)), re.MULTILINE)
@@ -153,7 +153,7 @@ def test_the_guide_delivers_a_price_to_a_guarded_consumer_and_a_guarded_feed(rea
     reader.deliver_to(feed)
     reader.run(again)
     reader.run(execute)
-    until("the price in the feed", lambda: "5001.00" in reader.run(look, feed))
+    eventually_blocking(lambda: "5001.00" in reader.run(look, feed), "the price in the feed")
 
 
 def test_the_guide_quotes_the_selector_of_an_unpinned_payload() -> None:
@@ -168,7 +168,9 @@ def test_the_unguarded_consumers_deploy_and_receive_a_price(reader: Reader) -> N
     reader.deliver_to(feed)
     reader.run(REGISTER)
     reader.run(EXECUTE)
-    until("the price in the feed", lambda: reader.author.read(feed, "latestAnswer()") == 500_100)
+    eventually_blocking(
+        lambda: reader.author.read(feed, "latestAnswer()") == 500_100, "the price in the feed"
+    )
 
     vault = reader.author.create(reader.shell.folder, f"{CONTRACTS}/Vault.sol:Vault")
     assert f"call pause() on {vault}" in reader.run(fixed_call, vault)
@@ -179,7 +181,7 @@ def test_the_unguarded_consumers_deploy_and_receive_a_price(reader: Reader) -> N
     reader.deliver_to(own)
     reader.run(REGISTER)
     reader.run(EXECUTE)
-    until("the price in the consumer", lambda: reader.author.read(own, "price()") == 500_100)
+    eventually_blocking(lambda: reader.author.read(own, "price()") == 500_100, "the price in the consumer")
 
 
 def test_the_client_programs_execute_a_workflow_and_follow_its_results(reader: Reader) -> None:
@@ -189,7 +191,7 @@ def test_the_client_programs_execute_a_workflow_and_follow_its_results(reader: R
     assert reader.run(ask, reader.chain["state_machine"]) == "500100\n"
     with reader.running(follow, reader.chain["state_machine"]) as following:
         assert following.stdout is not None
-        until("the program's start", (reader.shell.folder / "prices.cursor").exists)
+        eventually_blocking((reader.shell.folder / "prices.cursor").exists, "the program's start")
         reader.run(ask, reader.chain["state_machine"])
         assert following.stdout.readline() == "ETH/USD 500100\n"
 

@@ -9,11 +9,11 @@ import yaml
 from faulty_endpoint import faulty_endpoint
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 
-from agent.expired_requests import EXPIRED_S
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
+from hourglass.monitoring.status_client import fetch_status
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
@@ -21,9 +21,12 @@ from hourglass.workflow.execution import ExecutionStatus
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 SINGLE, UNANIMOUS = f"{WORKFLOWS / 'single.py'}:single", f"{WORKFLOWS / 'unanimous.py'}:unanimous"
-MISSED_PHASES, COUNTED_S = 100, 10
+MISSED_PHASES = 100
+EXPIRED_S = 2
+"""Replaces the agent's minute, because the bus server's clock measures a request's age and cannot be advanced."""
 AN_HOUR_AHEAD = (
     "import runpy, time; now = time.time; time.time = lambda: now() + 3600; "
+    f"import agent.expired_requests; agent.expired_requests.EXPIRED_S = {EXPIRED_S}; "
     "runpy.run_module('hourglass.cli', run_name='__main__')"
 )
 
@@ -49,7 +52,15 @@ async def test_returning_agent_skips_expired_requests_and_signs_an_old_open_phas
             logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
         )
         await driver.until_ended(last.execution_id)
-        await asyncio.sleep(EXPIRED_S + 5)
+        head = await chain.head()
+
+        async def has_one_open_phase() -> bool:
+            status = await asyncio.to_thread(fetch_status, network.api_url)
+            return status is not None and status["head"] >= head.number and len(status["open_phases"]) == 1
+
+        await driver.until("the aggregator to close the missed phases", has_one_open_phase)
+        # Real time: the agent's absence must outlast the expiry.
+        await asyncio.sleep(EXPIRED_S + 1)
 
         file = away.log.with_name("config.yaml")
         settings = yaml.safe_load(file.read_text("utf-8"))
@@ -61,7 +72,9 @@ async def test_returning_agent_skips_expired_requests_and_signs_an_old_open_phas
         agent = await asyncio.create_subprocess_exec(*command)
         try:
             assert await driver.until_ended(still_open) is ExecutionStatus.COMPLETED
-            await asyncio.sleep(COUNTED_S)
+            # The agent receives this request after the whole backlog.
+            marker = await driver.execute(UNANIMOUS, b"marker")
+            assert await driver.until_ended(marker) is ExecutionStatus.COMPLETED
         finally:
             agent.terminate()
             await agent.wait()

@@ -1,12 +1,12 @@
 """Speculative execution over real processes and a real chain, whose blocks the test mines by hand."""
 
 import asyncio
-from collections.abc import Coroutine
-from pathlib import Path
+from collections.abc import AsyncIterator, Coroutine
 from typing import Any, TypeVar
 
 import pytest
-from local_network_driver import LocalNetworkDriver, Start
+import pytest_asyncio
+from local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
 
 from hourglass.chain.block_time import MEDIAN_BLOCKS
 from hourglass.chain.calls import ExecuteWorkflow
@@ -19,12 +19,19 @@ from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
 
 T = TypeVar("T")
 BLOCK_S = 12
 NEVER_S = 3_600
 """A mining interval that no test outlasts."""
+SPECS = {name: f"{WORKFLOWS / 'in_a_row.py'}:{name}" for name in ("row", "mixed")}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def play() -> AsyncIterator[LocalNetworkDriver]:
+    async with start_serving(*SPECS.values(), block_s=NEVER_S) as driver:
+        yield driver
 
 
 async def mine_next_block(play: LocalNetworkDriver) -> None:
@@ -43,7 +50,8 @@ async def mine_transaction(play: LocalNetworkDriver, sending: Coroutine[Any, Any
     """Send a transaction and mine it in the next block."""
 
     async def is_in_mempool() -> bool:
-        return int((await play.network.anvil.request("txpool_status"))["pending"], 16) > 0
+        senders = (await play.network.anvil.request("txpool_content"))["pending"]
+        return str(play.admin.address).lower() in map(str.lower, senders)
 
     async with asyncio.TaskGroup() as tasks:
         sent = tasks.create_task(sending)
@@ -74,12 +82,10 @@ async def blocks_taken(play: LocalNetworkDriver, execution: ExecutionId) -> int:
     return max(one.block for one in events if isinstance(one.event, PhaseCompleted)) - start
 
 
-@pytest.mark.parametrize("workflow", ["row", "mixed"])
-async def test_a_workflow_takes_one_block(workflow: str, start: Start, workflows: Path) -> None:
-    spec = f"{workflows / 'in_a_row.py'}:{workflow}"
-    play = await start(spec, block_s=NEVER_S)
+@pytest.mark.parametrize("workflow", SPECS)
+async def test_a_workflow_takes_one_block(workflow: str, play: LocalNetworkDriver) -> None:
     sender = TransactionSender(play.chain, play.admin)
-    registered = await mine_transaction(play, register(sender, load_workflow(spec).compile()))
+    registered = await mine_transaction(play, register(sender, load_workflow(SPECS[workflow]).compile()))
     # The aggregator speculates only after it has measured the block time.
     for _ in range(MEDIAN_BLOCKS):
         await mine_next_block(play)

@@ -5,30 +5,16 @@ import os
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from effort import PATIENCE
+from commands import run
 from shell_completion import completed
+from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.runtime.process_group import child_process_group
-
-PATIENCE_S = 60.0 * PATIENCE
-
-
-def hourglass(*arguments: str, cwd: Path, **environment: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "hourglass.cli", *arguments],
-        cwd=cwd,
-        capture_output=True,
-        text=True,
-        timeout=PATIENCE_S,
-        env={**os.environ, "COLUMNS": "200", **environment},
-        check=False,
-    )
 
 
 def answer(finished: subprocess.CompletedProcess[str]) -> Any:
@@ -51,13 +37,6 @@ def children_of(pid: int) -> list[int]:
 
 def gone(pids: list[int]) -> bool:
     return not any(Path(f"/proc/{pid}").exists() for pid in pids)
-
-
-def soon(holds: Callable[[], bool]) -> bool:
-    deadline = time.monotonic() + PATIENCE_S
-    while not holds() and time.monotonic() < deadline:
-        time.sleep(0.05)
-    return holds()
 
 
 class Running:
@@ -84,7 +63,7 @@ class Running:
             if words in line:
                 return
         self.process.stdout.close()
-        self.process.wait(timeout=PATIENCE_S)
+        self.process.wait(timeout=TIMEOUT_S)
         pytest.fail(f"it never said {words!r}:\n{self.said}")
 
     def interrupt(self, how: signal.Signals = signal.SIGINT) -> list[int]:
@@ -94,7 +73,7 @@ class Running:
         assert self.process.stdout is not None
         self.said += self.process.stdout.read()
         self.process.stdout.close()
-        self.process.wait(timeout=PATIENCE_S)
+        self.process.wait(timeout=TIMEOUT_S)
         return pids
 
 
@@ -112,36 +91,36 @@ def test_a_workflow_is_registered_executed_and_looked_at_on_the_local_network(
     dev: Running, tmp_path: Path
 ) -> None:
     workflow = next(line.split()[-1] for line in dev.said.splitlines() if "workflow register" in line)
-    registered = answer(hourglass("workflow", "register", workflow, "-o", "json", cwd=tmp_path))
+    registered = answer(run("workflow", "register", workflow, "-o", "json", cwd=tmp_path))
     assert registered["version"] == 1
-    unchanged = answer(hourglass("workflow", "register", workflow, "-o", "json", cwd=tmp_path))
+    unchanged = answer(run("workflow", "register", workflow, "-o", "json", cwd=tmp_path))
     assert unchanged == registered | {"gas used": 0}
-    again = answer(hourglass("workflow", "register", workflow, "--again", "-o", "json", cwd=tmp_path))
+    again = answer(run("workflow", "register", workflow, "--again", "-o", "json", cwd=tmp_path))
     assert again["version"] == 2
 
     executed = answer(
-        hourglass("workflow", "execute", "price-agreement", "-i", "ETH/USD", "-o", "json", cwd=tmp_path)
+        run("workflow", "execute", "price-agreement", "-i", "ETH/USD", "-o", "json", cwd=tmp_path)
     )
     assert executed["status"] == "COMPLETED"
     assert bytes.fromhex(executed["result"][2:]).startswith(b"ETH/USD=")
 
-    rows = answer(hourglass("status", executed["execution"], "-o", "json", cwd=tmp_path))
+    rows = answer(run("status", executed["execution"], "-o", "json", cwd=tmp_path))
     assert [row["status"] for row in rows] == ["COMPLETED", "COMPLETED"]
     assert "of 66.67 %" in rows[0]["stake signed"]
     offered = completed("why", executed["execution"][:10], cwd=tmp_path)
     assert offered == [executed["execution"]], "the shell completes it"
-    table = hourglass("status", executed["execution"][:12] + "…", cwd=tmp_path)
+    table = run("status", executed["execution"][:12] + "…", cwd=tmp_path)
     assert "COORDINATION" in table.stdout, "the beginning of an id will do, as lists show it"
     assert "result ETH/USD=" in table.stdout
 
-    late = hourglass("workflow", "execute", "price-agreement", "-i", "x", "--timeout", "0", cwd=tmp_path)
+    late = run("workflow", "execute", "price-agreement", "-i", "x", "--timeout", "0", cwd=tmp_path)
     assert late.returncode == 4, late.stderr
 
-    unknown = hourglass("workflow", "execute", "nothing", cwd=tmp_path)
+    unknown = run("workflow", "execute", "nothing", cwd=tmp_path)
     assert unknown.returncode == 2
     assert "has registered no workflow 'nothing'" in unknown.stderr
 
-    second = hourglass("dev", cwd=tmp_path)
+    second = run("dev", cwd=tmp_path)
     assert second.returncode == 2
     assert "another local network runs from this folder" in second.stderr
     assert "Starting" not in second.stderr, "that is known before anything starts"
@@ -150,7 +129,7 @@ def test_a_workflow_is_registered_executed_and_looked_at_on_the_local_network(
 def test_ctrl_c_leaves_no_process_and_no_file(dev: Running, tmp_path: Path) -> None:
     pids = dev.interrupt()
     assert len(pids) >= 8, "chain, bus, the template of nodes, an aggregator, two agents and their workers"
-    assert soon(lambda: gone(pids))
+    eventually_blocking(lambda: gone(pids), "every process to end")
     assert list(dev.temporary.iterdir()) == []
     assert [path.name for path in tmp_path.iterdir()] == ["tmp"]
 
@@ -158,22 +137,22 @@ def test_ctrl_c_leaves_no_process_and_no_file(dev: Running, tmp_path: Path) -> N
 @pytest.mark.slow
 def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path) -> None:
     measuring = Running("bench", "phase", "--runs", "100000", cwd=tmp_path)
-    assert soon(lambda: len(children_of(measuring.process.pid)) >= 8)
+    eventually_blocking(lambda: len(children_of(measuring.process.pid)) >= 8, "the network's processes")
     pids = measuring.interrupt(signal.SIGTERM)
-    assert soon(lambda: gone(pids))
+    eventually_blocking(lambda: gone(pids), "every process to end")
     assert list(measuring.temporary.iterdir()) == []
 
 
 @pytest.mark.slow
 def test_a_benchmark_prints_only_its_results(tmp_path: Path) -> None:
-    finished = hourglass("bench", "releases", "--operators", "1", "--count", "1", "-o", "json", cwd=tmp_path)
+    finished = run("bench", "releases", "--operators", "1", "--count", "1", "-o", "json", cwd=tmp_path)
     assert finished.returncode == 0, finished.stderr
     assert json.loads(finished.stdout)[0]["figure"].startswith("publish")
 
 
 @pytest.mark.slow
 def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -> None:
-    finished = hourglass("demo", cwd=tmp_path)
+    finished = run("demo", cwd=tmp_path)
     assert finished.returncode == 0, finished.stdout + finished.stderr
     for said in ("Contracts now read from the feed", "operator-5 observed wrong values"):
         assert said in finished.stdout
@@ -184,11 +163,11 @@ def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -
 def test_keys_are_made_shown_and_imported_without_showing_the_secret(tmp_path: Path) -> None:
     (tmp_path / "password").write_text("correct horse")
     secret = ("--password-file", "password", "-o", "json")
-    made = answer(hourglass("keys", "new", "key.json", *secret, cwd=tmp_path))
+    made = answer(run("keys", "new", "key.json", *secret, cwd=tmp_path))
     assert (tmp_path / "key.json").stat().st_mode & 0o077 == 0
-    assert answer(hourglass("keys", "show", "key.json", *secret, cwd=tmp_path)) == made
+    assert answer(run("keys", "show", "key.json", *secret, cwd=tmp_path)) == made
 
-    copied = hourglass(
+    copied = run(
         "keys",
         "import",
         "copy.json",
@@ -204,14 +183,12 @@ def test_keys_are_made_shown_and_imported_without_showing_the_secret(tmp_path: P
         == made["public key G2 (128 bytes, imaginary first)"]
     )
     (tmp_path / "scalar").write_text("12345678901234567890")
-    from_scalar = hourglass("keys", "import", "third.json", "--from", "scalar", *secret, cwd=tmp_path)
+    from_scalar = run("keys", "import", "third.json", "--from", "scalar", *secret, cwd=tmp_path)
     assert "12345678901234567890" not in from_scalar.stdout
     assert from_scalar.returncode == 0
 
-    assert hourglass("keys", "new", "key.json", *secret, cwd=tmp_path).returncode == 2, (
-        "never over another key"
-    )
+    assert run("keys", "new", "key.json", *secret, cwd=tmp_path).returncode == 2, "never over another key"
     (tmp_path / "password").write_text("wrong")
-    refused = hourglass("keys", "show", "key.json", *secret, cwd=tmp_path)
+    refused = run("keys", "show", "key.json", *secret, cwd=tmp_path)
     assert refused.returncode == 2
     assert "password is wrong" in refused.stderr

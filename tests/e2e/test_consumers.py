@@ -10,11 +10,12 @@ from typing import Any
 
 import pytest
 import yaml
-from commands import Shell, local_network, until
+from commands import Shell, local_network
 from devkit_project import Project, context, printed, running
 from eth_abi.abi import encode
 from foundry import Author
 from typer.testing import CliRunner
+from waiting import eventually_blocking
 
 from hourglass.cli.app import app
 
@@ -81,7 +82,9 @@ class Scene:
     def delivered(self, name: str, payload: str) -> None:
         """Execute it, and wait until its consumer has acted on the result."""
         execution = self.execute(name, payload)
-        until("the delivery", lambda: "delivered to" in self.ask("status", execution)[0]["delivery"])
+        eventually_blocking(
+            lambda: "delivered to" in self.ask("status", execution)[0]["delivery"], "the delivery"
+        )
 
 
 @pytest.fixture(scope="module")
@@ -148,7 +151,7 @@ def test_what_a_result_starts_has_consumers_of_its_own(scene: Scene) -> None:
     feed = scene.act("prices", "price-feed", "--decimals", "3")["consumer"]
     scene.act("first", "workflow-starter", "--starts", "prices")
     scene.delivered("first", "500220")
-    until("the price", lambda: scene.ask("consumer", feed)["answer"] == "500.220")
+    eventually_blocking(lambda: scene.ask("consumer", feed)["answer"] == "500.220", "the price")
     itself = scene.shell.refused("deploy", "workflow-starter", "first", "--starts", "first")
     assert "would start itself" in itself
 
@@ -176,8 +179,8 @@ def test_a_result_starts_a_workflow_of_another_avs_which_completes(scene: Scene,
     def ended() -> list[Any]:
         return [one for one in neighbour.ask("status") if one["status"] == "COMPLETED"]
 
-    until("the other workflow's end", lambda: bool(ended()))
-    last = neighbour.ask("status", ended()[0]["execution"])[-1]
+    completed = eventually_blocking(ended, "the other workflow's end")
+    last = neighbour.ask("status", completed[0]["execution"])[-1]
     agreed = int.from_bytes(hashlib.sha256(b"certified").digest()[:4], "big")
     assert bytes.fromhex(last["result"][2:]).decode() == f"agreed on {agreed}", "of this payload"
 
@@ -195,4 +198,6 @@ def test_a_devkit_project_s_results_are_delivered(neighbour: Shell) -> None:
     neighbour.ask("workflow", "register", "workflow.py")
     neighbour.ask("workflow", "execute", "oracle", "--input", "hello")
     agreed = int.from_bytes(hashlib.sha256(b"hello").digest()[:4], "big")
-    until("the price", lambda: neighbour.ask("consumer", made["consumer"])["answer"] == str(agreed))
+    eventually_blocking(
+        lambda: neighbour.ask("consumer", made["consumer"])["answer"] == str(agreed), "the price"
+    )

@@ -6,8 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network, until
+from commands import Shell, local_network
 from fee_vaults import open_vault_of_network
+from waiting import eventually_blocking
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
@@ -74,7 +75,9 @@ def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
     failing = "workflow", "execute", "covered", "-i", "fail", "--cover", "0.5", "-o", "json"
     with ThreadPoolExecutor() as pool:
         executing = pool.submit(shell.run, *failing)
-        until("the sale", lambda: "4.5 ETH" in {one["free"] for one in shell.ask("cover", "list", "covered")})
+        eventually_blocking(
+            lambda: "4.5 ETH" in {one["free"] for one in shell.ask("cover", "list", "covered")}, "the sale"
+        )
         asyncio.run(let_phases_time_out(shell.network_file))
         failed = executing.result()
     assert failed.returncode == 1, failed.stderr

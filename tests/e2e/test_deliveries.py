@@ -11,8 +11,9 @@ import pytest
 import yaml
 from consumer_contracts import deploy, set_consumer
 from eth_hash.auto import keccak
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
+from local_network_driver import PACE, WORKFLOWS, LocalNetworkDriver
 from typer.testing import CliRunner
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
@@ -22,7 +23,7 @@ from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import Delivered
-from hourglass.monitoring.status_client import build_request
+from hourglass.monitoring.status_client import build_request, fetch_records
 from hourglass.project.workflow_files import load_workflow
 from hourglass.runtime.http_fetch import fetch
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
@@ -36,7 +37,6 @@ SPEC = f"{WORKFLOWS / 'single.py'}:single"
 WAITS = f"{WORKFLOWS / 'seen.py'}:seen"
 PHASE = PhaseIndex(0)
 ADMIN, PAUSER = bytes(32), bytes(keccak(b"PAUSER_ROLE"))
-TURN_S = 1.0
 OPERATOR = Address(b"\x0b" * 20)
 
 
@@ -104,6 +104,18 @@ class Scene:
 
         await self.play.until("the delivery", is_delivered)
 
+    async def until_settled(self, execution: ExecutionId) -> None:
+        """Wait until every aggregator has recorded the delivery, and none has a transaction in the mempool."""
+
+        async def is_settled() -> bool:
+            for url in self.play.config.aggregators:
+                records = await asyncio.to_thread(fetch_records, "deliveries", url, execution, "")
+                if [record["state"] for record in records or ()] != ["delivered"]:
+                    return False
+            return int((await self.play.network.anvil.request("txpool_status"))["pending"], 16) == 0
+
+        await self.play.until("every aggregator to record the delivery", is_settled)
+
     async def ask(self, *arguments: str) -> Any:
         """What a command answers in JSON."""
         command = [*arguments, "-n", str(self.play.network.network_file), "-o", "json"]
@@ -114,7 +126,7 @@ class Scene:
     async def page(self, execution: ExecutionId, under: str = "") -> str:
         """What the first aggregator serves about it."""
         asked = build_request(f"{self.play.network.api_url}{under}/executions/0x{execution.hex()}", "")
-        read = await asyncio.to_thread(fetch, asked, 10, 10)
+        read = await asyncio.to_thread(fetch, asked, TIMEOUT_S, TIMEOUT_S)
         return bytes(read).decode()
 
     async def told(self, execution: ExecutionId) -> dict[str, Any]:
@@ -126,8 +138,7 @@ class Scene:
 @pytest.fixture
 async def scene() -> AsyncIterator[Scene]:
     async with AsyncExitStack() as stack:
-        pace = {"solicit_s": 0.5, "turn_s": TURN_S, "resubmit_s": 0.5}
-        plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, WAITS)),), aggregators=2, pace=pace)
+        plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, WAITS)),), aggregators=2, pace=PACE)
         network = await stack.enter_async_context(start_local(plan))
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
@@ -142,13 +153,15 @@ async def test_two_aggregators_deliver_once_and_again_after_a_reorg(scene: Scene
     await scene.guard(scene.play.chain.machine.encode_call("version"))
     execution = await scene.executed()
     await scene.until_delivered(execution)
-    await asyncio.sleep(4 * TURN_S)
+    await scene.until_settled(execution)
     (block,) = await scene.delivered(execution)
 
     head = await scene.play.chain.head()
     await scene.play.network.anvil.reorg(head.number - block + 1)
     await scene.until_delivered(execution)
-    await asyncio.sleep(4 * TURN_S)
+    # An aggregator that has recorded a later delivery has also processed the reorg.
+    await scene.until_settled(await scene.executed())
+    await scene.until_settled(execution)
     assert len(await scene.delivered(execution)) == 1
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from closed_port import CLOSED_ADDRESS
 from commands import refusal
 from devkit_project import (
     AVS,
@@ -22,9 +23,9 @@ from devkit_project import (
     printed,
     running,
 )
-from effort import PATIENCE
 from eth_abi.abi import encode
 from transported_tables import GAS, SET, WHICH, Member, Transported
+from waiting import eventually
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.codec import load_contract
@@ -34,7 +35,6 @@ from hourglass.testing.nats_server import free_port
 from hourglass.testing.task_mailbox import TaskTerms
 from hourglass.workflow.identifiers import Address
 
-PATIENCE_S = 60.0 * PATIENCE
 pytestmark = pytest.mark.timeout(
     400
 )  # A dozen processes, one after the other, with the other tests beside them.
@@ -160,9 +160,7 @@ async def test_operators_and_stake_are_eigenlayers_where_the_context_names_its_c
         assert executed["status"] == "COMPLETED"
         # This is what DevKit does when it is told to stop: it leaves no time for anything.
         os.killpg(nodes.process.pid, signal.SIGKILL)
-        async with asyncio.timeout(PATIENCE_S):
-            while nodes.alive():
-                await asyncio.sleep(0.1)
+        await eventually(lambda: not nodes.alive(), "the nodes to end")
 
 
 async def mailbox_with_terms(anvil: Anvil, world: Transported) -> tuple[Address, Address]:
@@ -248,4 +246,4 @@ async def test_what_is_missing_is_said_before_anything_is_sent(anvil: Anvil, tmp
     assert "The endpoint serves chain 31337, but the context says 5." in await said("deployL2Contracts")
     project.context = context()
     project.change(workflow={"verifier": "local"})
-    assert "127.0.0.1:1" in await said("deployL2Contracts", code=3)
+    assert CLOSED_ADDRESS in await said("deployL2Contracts", code=3)

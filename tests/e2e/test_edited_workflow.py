@@ -3,7 +3,8 @@
 from pathlib import Path
 
 import pytest
-from commands import local_network, until
+from commands import local_network
+from waiting import eventually_blocking
 
 pytestmark = pytest.mark.slow
 
@@ -30,13 +31,13 @@ def test_what_is_saved_runs_at_once_and_a_changed_definition_becomes_the_next_ve
         def drawn() -> str:
             return shell.run("workflow", "graph", "greeting").stdout
 
-        until("its registration", lambda: "greet" in drawn())
+        eventually_blocking(lambda: "greet" in drawn(), "its registration")
         assert greeted() == "good morning"
         file.write_text(SOURCE.replace("morning", "evening"), "utf-8")
-        until("the reload", lambda: shell.reloads() == [1, 1])
+        eventually_blocking(lambda: shell.reloads() == [1, 1], "the reload")
         assert greeted() == "good evening"
         file.write_text(SOURCE.replace("morning", "night").replace("def greet", "def see_off"), "utf-8")
-        until("the next version", lambda: "see_off" in drawn())
+        eventually_blocking(lambda: "see_off" in drawn(), "the next version")
         assert greeted() == "good night"
         assert shell.ask("status")[0]["workflow"] == "greeting v2"
 
@@ -49,8 +50,8 @@ def test_a_changed_schedule_replaces_the_one_before(tmp_path: Path) -> None:
         def scheduled() -> list[str]:
             return [one["every"] for one in shell.ask("schedule", "list")]
 
-        until("its schedule", lambda: scheduled() == ["604800s"])
+        eventually_blocking(lambda: scheduled() == ["604800s"], "its schedule")
         by_hand = ("schedule", "create", "greeting", "--every", "3d", "--deposit", "1")
         assert len(shell.ask(*by_hand)) == 1
         file.write_text(SOURCE.replace('"7d"', '"2d"'), "utf-8")
-        until("the new schedule", lambda: scheduled() == ["259200s", "172800s"])
+        eventually_blocking(lambda: scheduled() == ["259200s", "172800s"], "the new schedule")

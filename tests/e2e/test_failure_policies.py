@@ -1,23 +1,28 @@
 """What follows when a phase fails, over real processes and a real chain whose clock is moved by hand."""
 
-from pathlib import Path
+from collections.abc import AsyncIterator
 
 import pytest
-from local_network_driver import Start
+import pytest_asyncio
+from local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
 
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
 
-SETS = (1, 2)
+SPECS = {name: f"{WORKFLOWS / 'policies.py'}:{name}" for name in ("fallback", "going_on", "limited")}
 
 
-async def test_a_phase_is_tried_again_and_then_another_stands_in(start: Start, workflows: Path) -> None:
-    spec = f"{workflows / 'policies.py'}:fallback"
-    play = await start(spec, operator_sets=SETS)
-    execution = await play.execute(spec)
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def play() -> AsyncIterator[LocalNetworkDriver]:
+    async with start_serving(*SPECS.values(), operator_sets=(1, 2)) as driver:
+        yield driver
+
+
+async def test_a_phase_is_tried_again_and_then_another_stands_in(play: LocalNetworkDriver) -> None:
+    execution = await play.execute(SPECS["fallback"])
     await play.until_active(execution, 0)
     await play.network.anvil.increase_time(31)
 
@@ -31,10 +36,8 @@ async def test_a_phase_is_tried_again_and_then_another_stands_in(start: Start, w
     assert int.from_bytes((await play.phase(execution, 2)).result, "big") == 14
 
 
-async def test_a_workflow_goes_on_without_what_failed_or_was_skipped(start: Start, workflows: Path) -> None:
-    spec = f"{workflows / 'policies.py'}:going_on"
-    play = await start(spec, operator_sets=SETS)
-    execution = await play.execute(spec)
+async def test_a_workflow_goes_on_without_what_failed_or_was_skipped(play: LocalNetworkDriver) -> None:
+    execution = await play.execute(SPECS["going_on"])
     await play.until_active(execution, 1)
     await play.network.anvil.increase_time(31)
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
@@ -44,11 +47,9 @@ async def test_a_workflow_goes_on_without_what_failed_or_was_skipped(start: Star
 
 
 async def test_the_overall_deadline_ends_an_execution_whatever_attempts_are_left(
-    start: Start, workflows: Path
+    play: LocalNetworkDriver,
 ) -> None:
-    spec = f"{workflows / 'policies.py'}:limited"
-    play = await start(spec)
-    execution = await play.execute(spec)
+    execution = await play.execute(SPECS["limited"])
     await play.until_active(execution, 0)
     view = await play.chain.execution(execution)
     assert view is not None
@@ -58,10 +59,8 @@ async def test_the_overall_deadline_ends_an_execution_whatever_attempts_are_left
     assert (await play.phase(execution, 0)).attempt == 1
 
 
-async def test_its_initiator_may_cancel_an_execution(start: Start, workflows: Path) -> None:
-    spec = f"{workflows / 'policies.py'}:limited"
-    play = await start(spec)
-    execution = await play.execute(spec)
+async def test_its_initiator_may_cancel_an_execution(play: LocalNetworkDriver) -> None:
+    execution = await play.execute(SPECS["limited"])
     await play.until_active(execution, 0)
     sender = TransactionSender(play.chain, play.network.deployment.admin)
     await sender.send(CancelExecution(execution))

@@ -6,9 +6,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network, until
+from commands import Shell, local_network
 from consumer_contracts import set_consumer
 from fee_vaults import MILLI_ETHER, PRICES, RECIPIENT, create, open_vault_of_network, set_schedule
+from waiting import eventually_blocking
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
@@ -150,7 +151,9 @@ def test_a_creator_provides_for_deliveries_and_the_aggregator_is_paid(shell: She
     before = _wei(shell.ask("fees", "show", aggregator)["credit in ether"])
 
     execution = shell.ask("workflow", "execute", "single", "-i", "hey")["execution"]
-    until("the result is delivered", lambda: "delivered to" in shell.run("status", execution).stdout)
+    eventually_blocking(
+        lambda: "delivered to" in shell.run("status", execution).stdout, "the result is delivered"
+    )
     earned = _wei(shell.ask("fees", "show", aggregator)["credit in ether"]) - before
     shown = shell.ask("fees", "show")
     assert earned > 0

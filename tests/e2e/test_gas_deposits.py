@@ -11,6 +11,7 @@ from commands import run
 from e2e.long_stream import WORKFLOW
 from local_network_driver import LocalNetworkDriver
 from typer.testing import CliRunner
+from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -146,7 +147,7 @@ async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(
 
             async def has_declined() -> bool:
                 url = f"http://127.0.0.1:{backup.process.ready_text}/executions/{execution}"
-                status = json.loads(await asyncio.to_thread(fetch, Request(url), 10.0, 10.0))
+                status = json.loads(await asyncio.to_thread(fetch, Request(url), TIMEOUT_S, TIMEOUT_S))
                 return [Reason.FEED_UNPAID.summary in feed["error"] for feed in status["feeds"]] == [
                     True,
                     True,

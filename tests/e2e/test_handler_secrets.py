@@ -8,6 +8,7 @@ from pathlib import Path
 from account_keys import use_account_key
 from foreign_performer import command
 from local_network_driver import LocalNetworkDriver
+from waiting import TIMEOUT_S
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
@@ -46,7 +47,7 @@ async def test_no_secret_of_a_handler_reaches_the_bus_a_log_or_a_signature(
         "address": address,
         "command": list(command(address)),
         "environment": {"SOURCE_API_KEY": KEYS["grpc"]},
-        "patience_s": 60,
+        "patience_s": TIMEOUT_S,
     }
     operators = (
         OperatorPlan("python", {1: 1}, (python,), environment | {"SOURCE_API_KEY": f"{KEYS['python']}\n"}),

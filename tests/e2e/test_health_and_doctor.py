@@ -14,10 +14,10 @@ import commands
 import pytest
 import pytest_asyncio
 import yaml
-from effort import PATIENCE
 from faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from served_signer import move_keys_out
+from waiting import TIMEOUT_S, eventually
 from webhook_receiver import TOKEN, Pager, open_pager
 
 from hourglass.bus.server_files import ServerFiles
@@ -48,7 +48,6 @@ pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)
 SPEC = f"{WORKFLOWS / 'single.py'}:single"
 UNLIMITED = resource.RLIM_INFINITY
 LAG_BLOCKS = 50
-PATIENCE_S = 60.0 * PATIENCE
 AHEAD = "import runpy, time; now = time.time; time.time = lambda: now() + 3600; runpy.run_module('hourglass.cli', "
 AN_HOUR_AHEAD = (sys.executable, "-c", AHEAD + "run_name='__main__')")
 """Runs the command that follows with such a clock."""
@@ -112,16 +111,26 @@ def change(node: LocalNode, settings: dict[str, Any]) -> None:
 async def failures(node: LocalNode) -> dict[str, str]:
     """What `hourglass health` says, by the reason's code."""
     url = f"http://127.0.0.1:{settings_of(node)['api']['port']}"
-    while not (checks := await asyncio.to_thread(fetch_readiness, url)):
-        await asyncio.sleep(0.1)
+    checks = await eventually(lambda: asyncio.to_thread(fetch_readiness, url), f"the API of {node.name}")
     return {one["reason"]: one["says"] for one in checks.values() if not one["passes"]}
+
+
+async def until_failures_are(node: LocalNode, codes: set[str]) -> dict[str, str]:
+    """Wait until `health` fails for exactly these reasons, and return its messages."""
+    failing: dict[str, str] = {}
+
+    async def matches() -> bool:
+        nonlocal failing
+        failing = await failures(node)
+        return failing.keys() == codes
+
+    await eventually(matches, f"{node.name} to report {codes or 'no failure'}", details=lambda: failing)
+    return failing
 
 
 async def until_both_say(node: LocalNode, reason: Reason, remedy: str) -> None:
     """`health` fails for this reason alone and names this remedy, and so does `doctor`."""
-    async with asyncio.timeout(PATIENCE_S):
-        while (failing := await failures(node)).keys() != {reason.code}:
-            await asyncio.sleep(0.1)
+    failing = await until_failures_are(node, {reason.code})
     assert remedy in failing[reason.code]
     kind = NodeType.aggregator if node.name.startswith("aggregator") else NodeType.agent
     model: Any = load_settings_model(kind)
@@ -133,9 +142,7 @@ async def until_both_say(node: LocalNode, reason: Reason, remedy: str) -> None:
 
 async def until_both_are_content(node: LocalNode) -> None:
     """Both say that the node is fit."""
-    async with asyncio.timeout(PATIENCE_S):
-        while await failures(node):
-            await asyncio.sleep(0.1)
+    await until_failures_are(node, set())
     kind = NodeType.aggregator if node.name.startswith("aggregator") else NodeType.agent
     model: Any = load_settings_model(kind)
     found = await run_checks(kind, model.model_validate(settings_of(node)))
@@ -244,9 +251,7 @@ async def test_a_clock_that_is_ahead_is_named_and_no_endpoint_is_blamed(watched:
         assert not any(
             one["labels"]["instance"] == who for _, one in watched.pager.told("HourglassChainLags")
         )
-        async with asyncio.timeout(PATIENCE_S):
-            while await failures(node):
-                await asyncio.sleep(0.1)
+        await until_failures_are(node, set())
         asked = (*AN_HOUR_AHEAD, "doctor", "agent", "--config", str(config), "--json")
         doctor = await asyncio.create_subprocess_exec(*asked, stdout=asyncio.subprocess.PIPE)
         told = json.loads((await doctor.communicate())[0])
@@ -291,7 +296,7 @@ async def test_an_aggregator_without_money_or_a_place_in_the_list_says_so_and_se
     await anvil.fund(account, 0)
     await until_both_say(node, Reason.INSUFFICIENT_FUNDS, "Send ether")
     console = f"http://127.0.0.1:{settings_of(node)['api']['port']}/console/"
-    assert await asyncio.to_thread(fetch, Request(console), PATIENCE_S, PATIENCE_S)
+    assert await asyncio.to_thread(fetch, Request(console), TIMEOUT_S, TIMEOUT_S)
     await anvil.fund(account, balance_wei)
     await list_aggregator(watched, watched.nodes[0].account.address)
     await until_both_say(node, Reason.AGGREGATOR_UNLISTED, "allowlist the account")

@@ -5,7 +5,6 @@ import os
 import re
 import signal
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -13,11 +12,10 @@ from pathlib import Path
 
 import pytest
 from commands import READY
-from effort import PATIENCE
+from e2e.installation import copy_installation, split_readme_commands
 from guides import blocks
-from wheels import built_wheel, copied_source
+from waiting import TIMEOUT_S, eventually_blocking
 
-PATIENCE_S = 300.0 * PATIENCE
 EXECUTION = re.compile(r"0x[0-9a-f]{64}")
 KEEPS_RUNNING = "hourglass dev"
 ACTED = "has acted on"
@@ -50,7 +48,6 @@ class Newcomer:
     """Somebody who copies commands into a terminal."""
 
     folder: Path
-    wheel: Path
     environment: dict[str, str] = field(init=False)
     execution: str = ""
     """The id that a command has printed last."""
@@ -77,14 +74,14 @@ class Newcomer:
 
     def type(self, command: str) -> str:
         """What a command has printed."""
-        written = command.replace("./hourglass-workflow", str(self.wheel)).replace("0x…", self.execution[:10])
+        written = command.replace("0x…", self.execution[:10])
         done = subprocess.run(
             ["bash", "-c", written],
             cwd=self.folder,
             env=self.environment,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=5 * TIMEOUT_S,
             check=False,
         )
         assert done.returncode == 0, f"{written}\n{done.stdout}{done.stderr}"
@@ -109,26 +106,32 @@ class Newcomer:
             yield
         finally:
             process.send_signal(signal.SIGINT)
-            process.wait(PATIENCE_S)
+            process.wait(TIMEOUT_S)
 
     def wait_for(self, shown: str, process: subprocess.Popen[bytes] | None = None) -> None:
         """Until what keeps running has printed this."""
-        log, deadline = self.folder / "dev.log", time.monotonic() + PATIENCE_S
-        while shown not in log.read_text("utf-8"):
-            assert process is None or process.poll() is None, log.read_text("utf-8")
-            assert time.monotonic() < deadline, log.read_text("utf-8")
-            time.sleep(0.2)
+        log = self.folder / "dev.log"
+
+        def is_shown() -> bool:
+            output = log.read_text("utf-8")
+            assert shown in output or process is None or process.poll() is None, output
+            return shown in output
+
+        eventually_blocking(
+            is_shown, repr(shown), timeout_s=5 * TIMEOUT_S, details=lambda: log.read_text("utf-8")
+        )
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(1_800)
-def test_a_newcomer_gets_through_the_first_two_pages(tmp_path: Path) -> None:
-    wheel = built_wheel(copied_source(tmp_path / "source"), tmp_path)
+def test_a_newcomer_gets_through_the_first_two_pages(
+    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
     folder = tmp_path / "anywhere"
-    folder.mkdir()
-    reader = Newcomer(folder, wheel)
+    copy_installation(folder, tmp_path_factory)
+    reader = Newcomer(folder)
 
-    (try_it,) = blocks("README.md", "sh", "## Build your own service")
+    _, try_it = split_readme_commands()
     said = reader.follow(try_it, shown="Contracts now read from the feed")
     assert "operator-5 observed wrong values" in said
     assert "Contracts now read from the feed" in said

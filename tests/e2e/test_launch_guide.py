@@ -9,7 +9,6 @@ from decimal import Decimal
 from pathlib import Path
 
 import pytest
-from effort import PATIENCE
 from launch_guide import Reader
 from operator_quickstart import QuickstartReader
 
@@ -44,7 +43,7 @@ def assert_counts(reader: Reader) -> None:
     assert all(counts.gas[chain] > 0 for chain in reader.chains)
 
 
-@pytest.mark.timeout(300 * PATIENCE)
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("owner", ["key", pytest.param("safe", marks=pytest.mark.slow)])
 async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_paid(
     tmp_path: Path, owner: str

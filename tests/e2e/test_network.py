@@ -4,12 +4,14 @@ All tests share one network, since starting it costs more than using it. Each le
 """
 
 import asyncio
+import signal
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
 from local_network_driver import WORKFLOWS, LocalNetworkDriver, Witness
+from waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
@@ -30,6 +32,7 @@ from messages.wire import decode
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 FIVE, SINGLE = f"{WORKFLOWS / 'five_types.py'}:five", f"{WORKFLOWS / 'single.py'}:single"
+HELD = f"{WORKFLOWS / 'held.py'}:held"
 STAKES: tuple[dict[OperatorSetRef, int], ...] = ({1: 400, 2: 400}, {1: 400, 2: 400, 3: 400}, {1: 200, 3: 100})
 """By operator set. In the first set, no two reach two thirds without both large operators."""
 BROKEN = 3
@@ -38,7 +41,7 @@ PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
 
 @pytest.fixture(scope="module")
 def gates(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
-    """What each operator waits for in `single`, and in the last phase of `five`."""
+    """What each operator waits for in `single` and `held`, and in the last phase of `five`."""
     folder = tmp_path_factory.mktemp("gates")
     return [folder / f"operator-{number}" for number, _ in enumerate(STAKES, start=1)]
 
@@ -50,7 +53,7 @@ async def play(gates: list[Path]) -> AsyncIterator[LocalNetworkDriver]:
         OperatorPlan(
             f"operator-{number}",
             stakes,
-            (FIVE, SINGLE),
+            (FIVE, SINGLE, HELD),
             {"OBSERVES": str(100 + number), "GATE": str(gates[number - 1])}
             | ({"BROKEN": "!"} if number == BROKEN else {}),
         )
@@ -129,12 +132,13 @@ async def test_a_plain_task_is_answered_to_the_mailbox(play: LocalNetworkDriver)
 
 async def test_agent_stopped_mid_handler_still_attests(play: LocalNetworkDriver, closed: list[Path]) -> None:
     leaving = play.network.agents[0]
-    execution = await play.execute(SINGLE, b"last words")
+    execution = await play.execute(HELD, b"last words")
     for gate in closed[1:]:
         gate.touch()
-    # The others have answered: so the first, asked with them, has begun.
     await play.until_signed(execution, 0, 2)
-    stopped = asyncio.create_task(leaving.process.stop())
+    await play.until("the handler to start", closed[0].with_suffix(".reached").exists)
+    assert leaving.process.process is not None
+    leaving.process.process.send_signal(signal.SIGTERM)
 
     async def stops() -> bool:
         return "agent stops" in leaving.process.log.read_text("utf-8")
@@ -142,8 +146,7 @@ async def test_agent_stopped_mid_handler_still_attests(play: LocalNetworkDriver,
     await play.until("the agent to stop taking requests", stops)
     assert leaving.process.is_running
     closed[0].touch()
-    await stopped
-    assert leaving.process.process is not None
+    await asyncio.wait_for(leaving.process.process.wait(), TIMEOUT_S)
     assert leaving.process.process.returncode == 0
     # There is no quorum without it.
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED

@@ -11,6 +11,7 @@ from commands import Shell
 from guides import blocks, done
 from local_network_driver import LocalNetworkDriver
 from release_samples import definition, release, source
+from waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
@@ -134,7 +135,7 @@ async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) ->
         await refused(await execute(first), {"reviewer": "release_rejected"})
         status = await asyncio.to_thread(fetch_status, api)
         assert [row["state"] for row in status["releases"]] == ["ready", "rejected"]
-        metrics = await asyncio.to_thread(fetch, Request(f"{api}/metrics"), 10, 10)
+        metrics = await asyncio.to_thread(fetch, Request(f"{api}/metrics"), TIMEOUT_S, TIMEOUT_S)
         assert f'hourglass_agent_releases{{creator="{payer.address}",state="rejected"}} 1' in metrics.decode()
 
         assert "+    return b'second'" in await run(f"hourglass agent review 0x… --url {api}", second)

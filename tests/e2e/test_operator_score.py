@@ -11,6 +11,7 @@ import commands
 import pytest
 import yaml
 from local_network_driver import LocalNetworkDriver, Start
+from waiting import TIMEOUT_S
 
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain
@@ -121,7 +122,7 @@ async def test_the_silent_the_late_and_the_wrong_are_told_apart_by_the_bus_and_b
     assert {row["tier"] for row in rows} == {"too_early"}, "one phase makes nobody golden"
     first = next(row for row in rows if row["name"] == "operator-1")
     assert first["latency_is_measured"]
-    assert 0 <= first["latency_p50_ms"] < 60_000
+    assert 0 <= first["latency_p50_ms"] < 1_000 * TIMEOUT_S
     assert (first["stake_in_time"], first["stake_counted"]) == ("400", "400")
 
     again = (

@@ -4,8 +4,9 @@ import re
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network, until
+from commands import Shell, local_network
 from guides import blocks, done
+from waiting import eventually_blocking
 
 GUIDE = "docs/developers/other-chains.md"
 OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
@@ -44,4 +45,6 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
         done(shell, again)
         assert "COMPLETED" in done(shell, execute)
         for line, feed in zip((look_here, look_there), feeds, strict=True):
-            until(f"the price at {feed}", lambda line=line, feed=feed: "5001.00" in done(shell, line, feed))
+            eventually_blocking(
+                lambda line=line, feed=feed: "5001.00" in done(shell, line, feed), f"the price at {feed}"
+            )

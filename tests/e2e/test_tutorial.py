@@ -6,7 +6,6 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -14,10 +13,11 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import PATIENCE_S, until
+from e2e.installation import copy_installation, split_readme_commands
+from forked import search_path
 from foundry import COMPILER, Author, forge
 from guides import BLOCK, ROOT, blocks
-from wheels import copied_source
+from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.runtime.process_group import child_process_group
 
@@ -26,7 +26,7 @@ PRODUCTION = "docs/developers/run-a-service.md"
 OWN_CONTRACT = "docs/developers/write-a-service.md"
 CHAINLINK = "docs/from-chainlink.md"
 FILE_NAME = re.compile(r"(?:#|//) ([\w/]+\.\w+)\n")
-pytestmark = pytest.mark.timeout(10 * PATIENCE_S)
+pytestmark = pytest.mark.timeout(600)
 
 
 @dataclass(slots=True)
@@ -34,12 +34,13 @@ class Terminal:
     """A reader's shell, with Foundry and a Python environment on its PATH."""
 
     folder: Path
-    python_bin: Path = Path(sys.executable).parent
+    python_bin: Path | None = None
+    """The programs of an installation. By default, the shell has the tests' own, with a forked `hourglass`."""
 
     @property
     def environment(self) -> dict[str, str]:
-        path = f"{self.python_bin}:{forge().parent}:{os.environ['PATH']}"
-        return {**os.environ, **COMPILER, "PATH": path, "COLUMNS": "240"}
+        path = f"{self.python_bin}:{os.environ['PATH']}" if self.python_bin else search_path()
+        return {**os.environ, **COMPILER, "PATH": f"{forge().parent}:{path}", "COLUMNS": "240"}
 
     def run(self, script: str) -> str:
         """Run shell commands and return their output. A final `cd` also applies to later commands."""
@@ -49,7 +50,7 @@ class Terminal:
             env=self.environment,
             capture_output=True,
             text=True,
-            timeout=5 * PATIENCE_S,
+            timeout=5 * TIMEOUT_S,
             check=False,
         )
         assert finished.returncode == 0, f"{script}\n{finished.stdout}{finished.stderr}"
@@ -73,7 +74,7 @@ class Terminal:
                 yield process
             finally:
                 process.send_signal(signal.SIGINT)
-                process.communicate(timeout=PATIENCE_S)
+                process.communicate(timeout=TIMEOUT_S)
 
     def save_files(self, page: str) -> None:
         """Save each code block of the page that starts with a file name in a comment."""
@@ -104,7 +105,7 @@ def test_an_authors_own_guarded_consumer_receives_a_price(tmp_path: Path) -> Non
     with terminal.running(serve) as network:
         expected = re.sub(r"\d+", r"(\\d+)", blocks(OWN_CONTRACT, "text")[-1].strip())
         assert 400_000 < int(wait_for_output(network, expected)[1]) < 600_000
-        until("a completed execution", lambda: "COMPLETED" in terminal.run(inspect))
+        eventually_blocking(lambda: "COMPLETED" in terminal.run(inspect), "a completed execution")
 
 
 def follow_production_guide(terminal: Terminal) -> None:
@@ -117,15 +118,19 @@ def follow_production_guide(terminal: Terminal) -> None:
 
 
 @pytest.mark.slow
-def test_a_fresh_installation_runs_the_tutorials_keeper_and_publishes_it(tmp_path: Path) -> None:
+def test_a_fresh_installation_runs_the_tutorials_keeper_and_publishes_it(
+    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
     install, create, serve, inspect, test = blocks(TUTORIAL, "sh")
-    copied_source(tmp_path / "hourglass-workflow")
-    Terminal(tmp_path).run(install)
+    before, _, packages = " && ".join(install.splitlines()).partition(split_readme_commands()[0])
+    assert not before, "the tutorial installs as the README does, and only adds packages"
+    copy_installation(tmp_path, tmp_path_factory)
     terminal = Terminal(tmp_path, tmp_path / ".venv" / "bin")
+    terminal.run(f"pip install {packages}")
     terminal.run(create)
     with terminal.running(serve) as network:
         wait_for_output(network, re.escape(blocks(TUTORIAL, "text")[0].strip()))
-        until("a completed execution", lambda: "COMPLETED" in terminal.run(inspect))
+        eventually_blocking(lambda: "COMPLETED" in terminal.run(inspect), "a completed execution")
         assert "An idle month" in terminal.run(test)
         follow_production_guide(terminal)
 
@@ -148,5 +153,5 @@ def test_the_chainlink_functions_port_fulfills_a_request(tmp_path: Path) -> None
         author = Author(settings["chain"]["rpc_url"])
         quotes = json.loads((project / "addresses.json").read_text("utf-8"))["31337"]["Quotes"]
         author.send(quotes, "request()")
-        until("the response", lambda: author.read(quotes, "cents(uint256)", 1) > 0)
-        assert 400_000 < author.read(quotes, "cents(uint256)", 1) < 600_000
+        cents = eventually_blocking(lambda: author.read(quotes, "cents(uint256)", 1), "the response")
+        assert 400_000 < cents < 600_000

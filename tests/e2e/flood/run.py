@@ -15,6 +15,7 @@ from e2e.flood import member
 from effort import PATIENCE
 from local_network_driver import WEIGHTS, LocalNetworkDriver
 from prometheus_client.parser import text_string_to_metric_families
+from waiting import TIMEOUT_S
 from webhook_receiver import TOKEN, Pager, open_pager
 
 from hourglass.chain.calls import ExecuteWorkflow
@@ -68,6 +69,7 @@ async def flooded(seconds: float, say: Callable[[str], None]) -> list[str]:
             await _execute_while(play, seen, "during", lambda: not flood.done())
             say(f"sent: {await flood}")
             await _execute_while(play, seen, "after", _for(CALM_S))
+            await play.until(f"the alert {FLOODS}", lambda: pager.told(FLOODS))
         finally:
             watching.cancel()
         for when, took in seen.took_s.items():
@@ -102,7 +104,7 @@ async def _execute_while(
 ) -> None:
     sender = TransactionSender(play.chain, play.admin)
     registered = await register(sender, load_workflow(WORKFLOW).compile())
-    while goes_on():
+    while when not in seen.took_s or goes_on():
         begun = time.monotonic()
         receipt = await sender.send(ExecuteWorkflow(registered.event.workflow_id, b"x"))
         (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
@@ -175,7 +177,7 @@ def _unnamed(network: LocalNetwork, pager: Pager) -> Iterator[str]:
 
 
 def _held_up(network: LocalNetwork, say: Callable[[str], None]) -> Iterator[str]:
-    with urlopen(f"{network.api_url}/metrics", timeout=30) as answer:
+    with urlopen(f"{network.api_url}/metrics", timeout=TIMEOUT_S) as answer:
         families = text_string_to_metric_families(answer.read().decode())
     samples = [one for family in families for one in family.samples]
     ignored = {one.labels["operator"] for one in samples if one.name == IGNORED and one.value}
