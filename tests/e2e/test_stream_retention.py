@@ -8,6 +8,7 @@ import pytest
 from commands import run
 from eth_hash.auto import keccak
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
+from waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import CallContract
@@ -52,7 +53,10 @@ async def test_a_keyed_stream_stays_within_its_share_and_why_explains_its_stall(
             assert len(history) > len(operators)
 
             async def has_expired_messages() -> bool:
-                states = [(await bus.fetch_stream_info(spec.name) or {})["state"] for spec in STREAMS]
+                states = [
+                    (await bus.fetch_stream_info(spec.name, timeout_s=TIMEOUT_S) or {})["state"]
+                    for spec in STREAMS
+                ]
                 if any(state.get("num_deleted", 0) <= 20 for state in states):
                     return False
                 expired_bytes = max(
