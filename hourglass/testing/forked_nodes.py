@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import BinaryIO
 
 from hourglass.runtime.process_group import child_process_group
+from hourglass.testing.bls_installation import install_missing_bls_library
 from hourglass.testing.fork_server import NodeLaunch
 
 FORK_SERVER_COMMAND = (sys.executable, "-P", "-m", "hourglass.testing.fork_server")
@@ -66,6 +67,7 @@ _FORK_SERVERS: list[ForkServerClient] = []
 
 def preload() -> None:
     """Start the fork server early, so that the node code is loaded before the first node is needed."""
+    install_missing_bls_library()
     with _LOCK:
         _ensure_fork_server()
 

@@ -4,8 +4,8 @@ agent uses for idle releases.
 
 import asyncio
 import io
+import platform
 import statistics
-import sys
 import time
 from contextlib import redirect_stderr, suppress
 from pathlib import Path
@@ -47,7 +47,7 @@ async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
     """Publish several releases in turn, and return one table row per measurement. Raises ConfigError if a release never
     becomes ready.
     """
-    if sys.platform != "linux":
+    if platform.system() != "Linux":
         raise ConfigError(Reason.SANDBOX_UNAVAILABLE, "Releases run only on Linux.")
     setting = {"poll_interval_s": POLL_INTERVAL_S, "idle_s": IDLE_S}
     plans = tuple(

@@ -82,8 +82,8 @@ class Operating(RuleBasedStateMachine):
         self.released: dict[tuple[int, int], tuple[bytes, bytes]] = {}
         self.copies: list[tuple[ChainTime, Path]] = []
         self.machine = Machine(self._fresh(), names=self.names)
-        self._pwrite, self._fdatasync = os.pwrite, os.fdatasync
-        self._journals_os = patch.object(agent.journal.sqlite, "os", self)
+        self._pwrite, self._fdatasync = os.pwrite, agent.journal.sqlite.sync_data
+        self._journals_os = patch.multiple(agent.journal.sqlite, os=self, sync_data=self.fdatasync)
         self._journals_os.start()
         self._start()
 
