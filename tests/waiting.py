@@ -47,7 +47,7 @@ async def eventually(
     except TimeoutError:
         if not deadline.expired():
             raise
-    _fail(what, timeout_s, details)
+    return _fail(what, timeout_s, details)
 
 
 def eventually_blocking(
