@@ -4,23 +4,19 @@ import json
 import os
 import signal
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
-from effort import PATIENCE, poll_interval_s
 from forked import hourglass_program
 from waiting import TIMEOUT_S
 
 from agent.performers.code_files import RELOADED
 from hourglass.runtime.process_group import child_process_group
-from hourglass.testing.development_chain import PUBLISH_S
 
-PATIENCE_S = 60.0 * PATIENCE
 READY = "hourglass doctor --config"
 """Among the last that `hourglass dev` says, whatever it serves."""
 
@@ -78,16 +74,6 @@ class Shell:
         """Write a file here; its name."""
         (self.folder / name).write_text(text, "utf-8")
         return name
-
-
-def until(what: str, holds: Callable[[], bool]) -> None:
-    """Wait until this holds; fail if it does not."""
-    began = time.monotonic()
-    while not holds():
-        if (waited_s := time.monotonic() - began) > PATIENCE_S:
-            pytest.fail(f"{what} did not come")
-        time.sleep(poll_interval_s(waited_s))
-    time.sleep(PUBLISH_S)
 
 
 @contextmanager

@@ -13,8 +13,3 @@ PATIENCE = float(os.environ.get("PATIENCE", "1"))
 def share(whole: int) -> int:
     """Of so many cases; one at least."""
     return max(1, round(whole * EFFORT))
-
-
-def poll_interval_s(waited_s: float) -> float:
-    """Return the pause before a condition is checked again. Polling takes CPU time from what the test waits for."""
-    return min(max(0.05, waited_s / 10), 0.5)

@@ -1,9 +1,7 @@
 """Follows a page of the documentation, block by block."""
 
-import asyncio
 import re
 import shlex
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from commands import Shell
@@ -26,18 +24,6 @@ def done(shell: Shell, line: str, address: str = "") -> str:
     finished = shell.run(*shlex.split(line.replace("0x…", address), comments=True)[1:])
     assert finished.returncode == 0, finished.stdout + finished.stderr
     return finished.stdout
-
-
-def paced(check: Callable[[], Awaitable[object]]) -> Callable[[], Awaitable[object]]:
-    """Wrap a condition that runs a command, so that `eventually` repeats it no faster than a reader would."""
-
-    async def check_and_pause() -> object:
-        if not (value := await check()):
-            # Real time: each repetition takes CPU time from the nodes that it waits for.
-            await asyncio.sleep(0.75)
-        return value
-
-    return check_and_pause
 
 
 def uncomment_funding(project_file: str) -> str:

@@ -16,7 +16,7 @@ from tempfile import TemporaryFile
 from typing import Any
 
 import yaml
-from guides import ROOT, paced
+from guides import ROOT
 from real_safe import RealSafe
 from waiting import TIMEOUT_S, eventually
 
@@ -222,7 +222,7 @@ class Reader:
             return is_expected(output)
 
         # All operators run a command at the same time, and some commands wait for several transactions.
-        await eventually(paced(check), f"`{line}`", timeout_s=2 * TIMEOUT_S, details=lambda: output)
+        await eventually(check, f"`{line}`", timeout_s=2 * TIMEOUT_S, details=lambda: output)
         return output
 
     def _note_printed(self, name: str, line: str, said: str) -> None:

@@ -38,12 +38,13 @@ async def eventually(
     try:
         async with asyncio.timeout(timeout_s) as deadline:
             while True:
+                checked = clock()
                 value = condition()
                 if inspect.isawaitable(value):
                     value = await value
                 if value:
                     return value
-                await asyncio.sleep(_poll_interval_s(clock() - began))
+                await asyncio.sleep(_poll_interval_s(clock() - began, clock() - checked))
     except TimeoutError:
         if not deadline.expired():
             raise
@@ -59,11 +60,12 @@ def eventually_blocking(
 ) -> Any:
     """Poll like `eventually`, in a test that has no event loop."""
     __tracebackhide__ = True
-    began = time.monotonic()
+    began = checked = time.monotonic()
     while not (value := condition()):
         if (waited_s := time.monotonic() - began) > timeout_s:
             _fail(what, timeout_s, details)
-        time.sleep(_poll_interval_s(waited_s))
+        time.sleep(_poll_interval_s(waited_s, time.monotonic() - checked))
+        checked = time.monotonic()
     return value
 
 
@@ -80,9 +82,9 @@ def on_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[
     return run
 
 
-def _poll_interval_s(waited_s: float) -> float:
-    # Polling takes CPU time from what the test waits for.
-    return min(max(0.01, waited_s / 4), 0.25)
+def _poll_interval_s(waited_s: float, check_s: float) -> float:
+    # Polling takes CPU time from what the test waits for, above all if each check runs a command.
+    return max(0.01, min(waited_s / 4, 0.25), min(2 * check_s, 0.75))
 
 
 def _fail(what: str, timeout_s: float, details: Callable[[], object]) -> NoReturn:

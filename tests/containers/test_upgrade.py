@@ -20,9 +20,7 @@ WATCH = "tests/containers/workflows/watch.py:watch"
 
 @pytest.fixture(scope="module")
 def release(previous: str) -> str:
-    """Start on the previous release. After a restart, an agent of 0.6.0 often mistakes its earlier process for a second
-    agent and signs no ticks for a minute, and the quorum needs all other operators while the largest is replaced.
-    """
+    """Start on the previous release."""
     return previous
 
 

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 from e2e.test_stolen_creator_key import DELAY_S, Drill, start_drill
-from guides import paced
 
 from hourglass.chain.builds import builds_of, identify_code
 from hourglass.chain.client import EvmChain
@@ -84,14 +83,14 @@ async def until_answers(drill: Drill, index: int, expected: dict[str, str | None
         found = await values(drill, index, *expected)
         return {key: value and value["answer"] for key, value in found.items()} == expected
 
-    await drill.play.until(f"the values {expected}", paced(have_arrived))
+    await drill.play.until(f"the values {expected}", have_arrived)
 
 
 async def until_explained(drill: Drill, execution: str, text: str) -> None:
     async def is_explained() -> bool:
         return text in json.dumps(await drill.ask("why", execution))
 
-    await drill.play.until(f"{text!r} in `why`", paced(is_explained))
+    await drill.play.until(f"{text!r} in `why`", is_explained)
 
 
 async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_path: Path) -> None:

@@ -52,6 +52,7 @@ RELEASES = {
     "babd88a9": "babd88a97d3f0351b1c2a04281ed2b0ab3b6b959",
     "f1ac5e8d": "f1ac5e8d91b7ab2a3b2bed64d9f75ad76df3a56c",
     "dbc3f360": "dbc3f360313452fc4ca47799a1bc6b71d21f2429",
+    "2766dd98": "2766dd98c3cd1dc1b8c95375dc48f04ef8bd6e58",
 }
 PROGRAMS = {"hourglass": hourglass_program, "nats-server": find_nats_server}
 NODES = {
@@ -286,7 +287,7 @@ async def test_a_network_is_updated_while_executions_run_and_none_fails(
                     await executions.until_signs(f"operator-{number}")
             if order == ORDER:  # It comes last, once all nodes are new.
                 upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
-                has_current_machine = commit == RELEASES["dbc3f360"]
+                has_current_machine = commit in (RELEASES["dbc3f360"], RELEASES["2766dd98"])
                 assert ("upgraded in block" in upgraded) != has_current_machine
             for _ in range(5):
                 await executions.run_next()

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.bls.mcl import MclBackend
+from hourglass.bls import default_backend
 from hourglass.devtools.bench import stream_memory
 from hourglass.devtools.bench.memory import measure
 
@@ -34,7 +34,7 @@ def test_nodes_take_no_more_memory_after_twice_as_many_ticks(
 ) -> None:
     """The nodes' caches are full after about 4,000 ticks."""
     # Every signature is valid here, and the pairings would take a quarter of the time.
-    monkeypatch.setattr(MclBackend, "pairing_is_one", lambda _backend, _pairs: True)
+    monkeypatch.setattr(type(default_backend()), "pairing_is_one", lambda _backend, _pairs: True)
     before, after = stream_memory.measure([ticks, 2 * ticks])
     assert after.values > 2 * ticks - 100
     assert after.agent_mib < before.agent_mib + 0.5
