@@ -1,7 +1,7 @@
 """Explains the import errors that a project's own `agent`, `aggregator` or `messages` module causes.
 
 Hourglass installs top-level packages with these names, and Python imports one module per name. Many programs need
-only one of the two, so a shared name alone is no error. This module only describes imports that have already failed.
+only one of the two, so a shared name is not an error. This module only describes imports that have already failed.
 """
 
 import os

@@ -71,10 +71,6 @@ def release(project: ProjectSettings, version: str, registry: str) -> dict[str, 
     image = f"{registry}:performer-{version}"
     if not _docker_succeeds("buildx", "inspect", BUILDER):
         _run_docker("buildx", "create", "--name", BUILDER, "--driver", "docker-container")
-    print_note(
-        "The image is also built for linux/arm64, where BN254 signatures are about 500 times slower. Operators "
-        "with BN254 keys should run agents and aggregators on linux/amd64."
-    )
     _run_docker(
         "buildx", "build", "--builder", BUILDER, "--platform", PLATFORMS, "--tag", image, "--push", "."
     )
