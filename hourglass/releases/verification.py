@@ -36,6 +36,18 @@ class Verdict:
     current_error: ConfigError | ReleaseError | None
     """The reason why the current rules cannot build the source, if only earlier rules can."""
 
+    def warnings(self) -> Iterator[str]:
+        """Yield what the earlier rules have ignored. It may be a change that was made after the release."""
+        if self.current_error is not None:
+            yield f"Only an earlier version can build this source. {self.current_error.detail}"
+        if self.rules != CURRENT_RULES:
+            yield from (
+                f"The source matches the release only by the rules of Hourglass {self.rules.version}, which "
+                f"ignore part of it: {gap.detail}"
+                for gap in self.gaps
+                if gap.code == "unused_lock"
+            )
+
 
 def verify_source(
     folder: Path,

@@ -25,10 +25,8 @@ def verify_project(digest: str, bundle_file: Path | None, output: Format) -> boo
     verdict = verify_source(folder, expected, project.workflows, project.release, manifest)
     built, matches = verdict.bundle, verdict.matches
     by_rules = "" if verdict.rules == CURRENT_RULES else f" by the rules of Hourglass {verdict.rules.version}"
-    if verdict.current_error is not None:
-        print_error(
-            f"Only an earlier version can build this source. {verdict.current_error.detail}", label="Warning:"
-        )
+    for warning in verdict.warnings():
+        print_error(warning, label="Warning:")
     diff = None if matches or published is None else str(diff_bundles(built, published))
     if output is Format.json:
         outcome = {

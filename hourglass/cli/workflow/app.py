@@ -179,7 +179,9 @@ async def register(
     print_warnings(offline_findings(workflow, definition, triggers), definition)
     payer = await context.payer()
     if not without_release:
-        definition = await definition_to_register(payer.chain, network.chain, payer.address, definition)
+        definition = await definition_to_register(
+            payer.chain, network.chain, payer.address, definition, print_note
+        )
     definition = await keep_declared_feeds(payer, workflow, definition)
     deliveries = await deliveries_client_or_none(definition, payer.chain, network.chain)
     deliveries_address = None if deliveries is None else deliveries.address

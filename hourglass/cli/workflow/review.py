@@ -14,7 +14,7 @@ from hourglass.chain.registration import require_hash_storage
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.findings import MARKS
 from hourglass.cli.common.network import load_paying_account
-from hourglass.cli.common.screen import out, parse_markup
+from hourglass.cli.common.screen import out, parse_markup, print_note
 from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.workflow.feed_review import review_feed_kinds
 from hourglass.cli.workflow.serving_operators import check_serving_operators
@@ -142,7 +142,7 @@ async def _review_on_network(
     creator: Address | None,
 ) -> RegistrationReview:
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
-        definition = await definition_on_network(chain, network.chain, creator, definition)
+        definition = await definition_on_network(chain, network.chain, creator, definition, print_note)
         deliveries, missing = await _check_deliveries(chain, definition, network)
         planned = PlannedRegistration(
             chain, definition, triggers, creator, deliveries, network.chain.confirmations

@@ -1,5 +1,6 @@
 """Builds a project's bundle from its `hourglass.yaml`."""
 
+from collections.abc import Callable
 from pathlib import Path
 
 from hourglass.operations.project.settings import load_project
@@ -14,10 +15,12 @@ def build_project(folder: Path) -> Bundle:
     return build_bundle(folder, project.workflows, project.release)
 
 
-def rebuild_project(folder: Path, digest: bytes) -> Bundle:
+def rebuild_project(folder: Path, digest: bytes, warn: Callable[[str], None]) -> Bundle:
     """Build like `build_project`, but by an earlier version's rules if those give this digest."""
     project = load_project(folder)
     verdict = verify_source(folder, digest, project.workflows, project.release)
     if not verdict.matches and verdict.current_error is not None:
         raise verdict.current_error
+    for warning in verdict.warnings():
+        warn(warning)
     return verdict.bundle

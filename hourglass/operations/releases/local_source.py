@@ -1,5 +1,7 @@
 """Adds a release's digest to a local workflow definition, if the network runs that workflow as a release."""
 
+from collections.abc import Callable
+
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
@@ -14,7 +16,11 @@ from hourglass.workflow.release import release_of, with_release
 
 
 async def definition_on_network(
-    chain: EvmChain, config: ChainConfig, creator: Address | None, definition: WorkflowDefinition
+    chain: EvmChain,
+    config: ChainConfig,
+    creator: Address | None,
+    definition: WorkflowDefinition,
+    warn: Callable[[str], None],
 ) -> WorkflowDefinition:
     """Return the definition as it would be registered on this network.
 
@@ -35,7 +41,7 @@ async def definition_on_network(
     if not (is_released or announced) or (folder := find_project()) is None:
         return definition
     try:
-        bundle = build_project(folder) if released is None else rebuild_project(folder, released)
+        bundle = build_project(folder) if released is None else rebuild_project(folder, released, warn)
     except ReleaseError:
         if is_released:
             raise
@@ -46,7 +52,11 @@ async def definition_on_network(
 
 
 async def definition_to_register(
-    chain: EvmChain, config: ChainConfig, creator: Address, definition: WorkflowDefinition
+    chain: EvmChain,
+    config: ChainConfig,
+    creator: Address,
+    definition: WorkflowDefinition,
+    warn: Callable[[str], None],
 ) -> WorkflowDefinition:
     """Return the definition that `workflow register` should register.
 
@@ -56,7 +66,7 @@ async def definition_to_register(
     latest = await chain.latest_workflow(creator, definition.name)
     if latest is None or (released := release_of(latest.definition)) is None:
         return definition
-    local = await definition_on_network(chain, config, creator, definition)
+    local = await definition_on_network(chain, config, creator, definition, warn)
     if definition_hash(local) != latest.definition_hash:
         built = release_of(local)
         source = "is not in the current project" if built is None else f"builds 0x{built.hex()}"

@@ -15,6 +15,7 @@ from released_code import generate_projects, releases_since, run_released, unpac
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError
+from hourglass.operations.releases.building import build_project
 from hourglass.operations.releases.local_source import definition_to_register
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
@@ -159,6 +160,19 @@ def test_the_text_names_the_earlier_rules_and_the_ignored_lock(built: Path) -> N
     assert all(word in done.stdout for word in ("0.6.0", "uv.lock", "secrets"))
 
 
+@pytest.mark.parametrize("lock", [UV_LOCK, "["], ids=["valid", "broken"])
+def test_a_lock_that_was_added_after_the_release_gets_a_warning(tmp_path, lock):
+    """Such a release cannot be told from one that 0.6.0 built."""
+    for path, text in PLAIN.items():
+        (tmp_path / path).write_text(text)
+    command = "release", "verify", build_project(tmp_path).digest.hex(), "-o", "json"
+    assert run(*command, cwd=tmp_path).stderr == ""
+    (tmp_path / "uv.lock").write_text(lock)
+    done = run(*command, cwd=tmp_path)
+    assert json.loads(done.stdout)["rules"] == "0.6.0"
+    assert all(words in done.stderr for words in ("Warning:", "uv.lock", "no packages"))
+
+
 @pytest.mark.parametrize(
     ("release", "name", "path", "text"),
     [
@@ -187,11 +201,13 @@ async def test_registering_unchanged_source_keeps_its_earlier_release(built, tmp
     released = with_release(local, sha256((built / V6 / "uv.tar").read_bytes()).digest())
     latest = SimpleNamespace(version=1, definition=released, definition_hash=definition_hash(released))
     network = SimpleNamespace(latest_workflow=AsyncMock(return_value=latest)), SimpleNamespace(releases=None)
-    assert await definition_to_register(*network, bytes(20), local) == released
+    warnings = []
+    assert await definition_to_register(*network, bytes(20), local, warnings.append) == released
+    assert ["uv.lock" in warning for warning in warnings] == [True]
 
     (folder / "helper.py").write_text("ANSWER = 43\n")
     with pytest.raises(ConfigError) as caught:
-        await definition_to_register(*network, bytes(20), local)
+        await definition_to_register(*network, bytes(20), local, warnings.append)
     assert caught.value.reason is Reason.RELEASE_DIFFERS
 
 
