@@ -5,7 +5,7 @@ It runs no author's code, so no release can make it fail.
 """
 
 from agent.performers.python import PythonPerformer
-from agent.sandbox.confinement import Confinement
+from agent.sandbox.confinement import Confinement, MissingSandboxError
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
@@ -38,6 +38,6 @@ async def find_missing_sandbox() -> str | None:
     try:
         await probe_sandbox()
     except ConfigError as error:
-        if error.reason is Reason.SANDBOX_UNAVAILABLE:
+        if isinstance(error, MissingSandboxError):
             return error.detail
     return None

@@ -120,6 +120,10 @@ class Confinement:
         return Path(START_DIRECTORY)
 
 
+class MissingSandboxError(ConfigError):
+    """Raised when the system lacks what the sandbox needs, as opposed to a launcher that crashed."""
+
+
 def require_linux() -> None:
     """Raise ConfigError(SANDBOX_UNAVAILABLE) on another operating system."""
     if sys.platform != "linux":
@@ -132,7 +136,7 @@ def require_confined(report: dict[str, Any] | None) -> int:
         case {"confined": int(abi)}:
             return abi
         case {"unconfined": str(cause)}:
-            raise ConfigError(Reason.SANDBOX_UNAVAILABLE, f"Cause: {cause}.")
+            raise MissingSandboxError(Reason.SANDBOX_UNAVAILABLE, f"Cause: {cause}.")
     raise ConfigError(Reason.SANDBOX_UNAVAILABLE, "The process exited before it was confined.")
 
 

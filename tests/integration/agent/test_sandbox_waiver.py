@@ -83,6 +83,14 @@ async def test_working_sandbox_is_never_waived(tmp_path: Path, monkeypatch: pyte
     assert await find_local_waiver(settings()) is None
 
 
+async def test_crashed_launcher_does_not_waive_the_sandbox(tmp_path, monkeypatch):
+    (launcher := tmp_path / "launcher.py").write_text("raise MemoryError")
+    monkeypatch.setattr("agent.sandbox.confinement.LAUNCHER", launcher)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    await waive_missing_sandbox()
+    assert find_waiver(LOCAL_CHAIN) is None
+
+
 @pytest.mark.parametrize(("has_waiver", "is_own"), [(True, True), (True, False), (False, True)])
 async def test_release_runs_unconfined_only_with_a_waiver_that_lists_it(
     waiver: SandboxWaiver, tmp_path: Path, has_waiver: bool, is_own: bool
