@@ -49,8 +49,10 @@ def rehearse(
 
 async def _run(folder: Path, block_s: float) -> None:
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
+    from hourglass.testing.bls_installation import install_missing_bls_library
     from hourglass.testing.rehearsal import start_rehearsal
 
+    await asyncio.to_thread(install_missing_bls_library)
     await waive_missing_sandbox()
     print_note("Starting two local chains …")
     async with start_rehearsal() as rehearsal:
