@@ -160,3 +160,9 @@ def test_the_command_warns_about_an_earlier_feed_and_leaves_it_unchanged(
     (warning,) = (line for line in result.stderr.splitlines() if "Warning:" in line)
     assert "Earlier.sol" in warning
     assert (tmp_path / "Earlier.sol").read_bytes() == source
+
+
+def test_a_base_after_named_arguments_is_found(tmp_path):
+    source = "contract Feed is Other(Limits({age: 1})), BoundedPrices { function f() { _move(a, b, c); } }"
+    (tmp_path / "Feed.sol").write_text(source)
+    assert list(find_outdated_contracts(tmp_path)) == [(tmp_path / "Feed.sol", NO_HALT)]

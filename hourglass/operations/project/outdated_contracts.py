@@ -31,7 +31,8 @@ def find_outdated_contracts(project: Path) -> Iterator[tuple[Path, str]]:
 
 def _flaws(source: str) -> Iterator[str]:
     code = _COMMENT_OR_STRING.sub(" ", source)
-    bases = set(re.findall(r"\w+", " ".join(re.findall(r"\bcontract\s+\w+\s+is\b([^{]*)", code))))
+    # A brace after a parenthesis opens named arguments, not the contract's body.
+    bases = set(re.findall(r"\w+", " ".join(re.findall(r"\bcontract\s+\w+\s+is\b((?:\(\s*\{|[^{])*)", code))))
     calls = set(re.findall(r"\b(\w+)\s*\(", code))
     if bases & {"BoundedPrices", "GuardedStream"} and "_move" in calls:
         yield NO_HALT
