@@ -31,6 +31,8 @@ raise RuntimeError
 def test_ready_node_notifies_the_service_manager(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_abstract: bool
 ) -> None:
+    if is_abstract and sys.platform != "linux":
+        pytest.skip("only Linux has abstract sockets")
     monkeypatch.chdir(tmp_path)  # a socket's path has at most 107 bytes
     name = f"notify-{os.getpid()}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:

@@ -90,7 +90,7 @@ def test_no_key_is_shown_that_is_not_on_the_disk(monkeypatch: pytest.MonkeyPatch
     def full(_: int) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr(os, "fsync", full)
+    monkeypatch.setattr("hourglass.cli.common.key_files.sync_file", full)
     assert "key: No space left on device." in refusal("new", "key")
     assert not Path("key").exists()
 
