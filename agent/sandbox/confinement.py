@@ -125,9 +125,11 @@ class MissingSandboxError(ConfigError):
 
 
 def require_linux() -> None:
-    """Raise ConfigError(SANDBOX_UNAVAILABLE) on another operating system."""
+    """Raise ConfigError(SANDBOX_UNAVAILABLE) on another operating system, or without /proc."""
     if sys.platform != "linux":
         require_confined({"unconfined": f"the sandbox needs Linux, and this system is {sys.platform}"})
+    if not os.path.exists("/proc/self/stat"):
+        require_confined({"unconfined": "the sandbox needs /proc, which is not mounted"})
 
 
 def require_confined(report: dict[str, Any] | None) -> int:
