@@ -14,9 +14,8 @@ from typing import Any
 import grpc
 from waiting import TIMEOUT_S
 
-from hourglass.bls import default_backend
 from hourglass.bls.curve import FIELD_MODULUS
-from hourglass.bls.signatures import SecretKey, sign
+from hourglass.bls.signatures import SecretKey, default_backend, sign
 
 BACKEND = default_backend()
 HELD_S = 30.0

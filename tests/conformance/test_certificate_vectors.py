@@ -1,5 +1,6 @@
 """Certificates end to end: built, encoded and judged as EigenLayer's verifier does, on both backends."""
 
+from functools import cache
 from typing import Any
 
 import pytest
@@ -42,6 +43,7 @@ def operator(index: int) -> Address:
     return Address(bytes([index + 1]) * 20)
 
 
+@cache
 def table(set_id: int, backend: Backend) -> OperatorTable:
     rows = [
         (SecretKey(int(one["sk"])).public_key(backend), tuple(StakeWeight(int(w)) for w in one["weights"]))

@@ -85,9 +85,9 @@ def core(tmp_path: Path) -> Core:
 @pytest.mark.timeout(300)
 def test_core_passes_strict_mypy(core: Core) -> None:
     # The cache only saves time: mypy checks a module again if its source or one of its imports changed or is missing.
-    if (ROOT / ".mypy_cache").is_dir():
-        shutil.copytree(ROOT / ".mypy_cache", core.source / ".mypy_cache")
-    command = [str(core.python), "-m", "mypy", "--strict", *PACKAGES]
+    if (cache := ROOT / os.environ.get("MYPY_CACHE_DIR", ".mypy_cache")).is_dir():
+        shutil.copytree(cache, core.source / ".mypy_cache", ignore=shutil.ignore_patterns("darwin"))
+    command = [str(core.python), "-m", "mypy", "--strict", "--cache-dir", ".mypy_cache", *PACKAGES]
 
     result = subprocess.run(
         command, cwd=core.source, env=core.environment, capture_output=True, text=True, check=False

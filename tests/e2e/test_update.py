@@ -83,6 +83,8 @@ def documented(beginning: str, told: Mapping[str, str]) -> list[str]:
 def remove_account_key(file: Path) -> None:
     """Replace `operator_key` with `operator` in an agent's settings, and delete the key."""
     settings = yaml.safe_load(file.read_text())
+    if "operator_key" not in settings:  # Since 0.7.0, a generated agent has no account key.
+        return
     key = Path(settings.pop("operator_key")["file"])
     file.write_text(yaml.safe_dump(settings | {"operator": str(address_of(bytes.fromhex(key.read_text())))}))
     key.unlink()

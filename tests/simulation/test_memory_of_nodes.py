@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.bls import default_backend
+from hourglass.bls.signatures import default_backend
 from hourglass.devtools.bench import stream_memory
 from hourglass.devtools.bench.memory import measure
 

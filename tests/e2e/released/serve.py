@@ -16,7 +16,7 @@ import yaml
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 STAKES = (400, 300, 300)
-MOVED = ("operator_key", "journal", "operator_sets")
+MOVED = ("operator", "operator_key", "journal", "operator_sets")
 SIGNED_APART = (0, 1)
 """Agents whose keys and journal are with a signer."""
 TRUSTED = {"journal_trusted_s": 600}
@@ -31,7 +31,8 @@ def move_keys_out(process: Any, operator: str) -> Any:
     folder.mkdir(mode=0o700)
     socket = str(folder / "signer.sock")
     chain = {name: found["chain"][name] for name in ("chain_id", "state_machine")}
-    settings = {"listen": {"socket": socket}, **TRUSTED, **chain, **{name: found.pop(name) for name in MOVED}}
+    moved = {name: found.pop(name) for name in MOVED if name in found}
+    settings = {"listen": {"socket": socket}, **TRUSTED, **chain, **moved}
     (folder / "config.yaml").write_text(yaml.safe_dump(settings))
     found["operator_sets"] = [
         {"avs": one["avs"], "number": one["number"]} for one in settings["operator_sets"]
