@@ -1,13 +1,16 @@
 # Each target installs its own dependencies. `make demo` needs only Python ≥ 3.11 and npm; later runs work offline.
-PYTHON ?= python3
+ifndef PYTHON
+PYTHON := python3
+# A Python that was built without profile-guided optimization, as pyenv builds it by default, needs a third more CPU
+# time. Prefer the system's then, which the images and the systemd units use too.
+IS_OPTIMIZED := import ensurepip, sys, sysconfig; sys.exit(sys.version_info < (3, 11) or sys.prefix != "/usr" and "--enable-optimizations" not in sysconfig.get_config_var("CONFIG_ARGS"))
+OPTIMIZED_PYTHON = $(shell for python in python3 /usr/bin/python3; do $$python -c '$(IS_OPTIMIZED)' 2> /dev/null && echo $$python && break; done)
+endif
 BIN := .venv/bin
-# Run more test workers than cores: many tests wait for servers and deadlines, which would leave a third of the CPU
-# idle.
-WORKERS = $(shell $(PYTHON) -c 'import os; print(os.cpu_count() + 2)')
-# The slow tests wait for blocks, ticks and timeouts most of the time.
-SLOW_WORKERS = $(shell $(PYTHON) -c 'import os; print(2 * os.cpu_count() + 2)')
-# Each worker imports every file that it is given. tests/conftest.py checks that this search misses no slow test.
-SLOW_FILES = $$(grep -rlF --include='test_*.py' mark.slow tests | sort)
+CORES = $(shell nproc 2> /dev/null || getconf _NPROCESSORS_ONLN)
+# Integration tests often wait for their servers.
+WORKERS = $$(($(CORES) + 1))
+MYPY_CACHE = $${MYPY_CACHE_DIR:-.mypy_cache}
 # uv is ten times faster than pip but ignores pip's settings, so fall back to pip if only those configure a package
 # index.
 INSTALL = install() { VIRTUAL_ENV=.venv $(BIN)/uv pip install -q --compile-bytecode "$$@" 2> /dev/null || $(BIN)/pip install -q --disable-pip-version-check "$$@"; }; install
@@ -15,7 +18,7 @@ SHELL := /bin/bash
 # Tests start hundreds of processes. Without cached bytecode, each process would recompile every module that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 .DELETE_ON_ERROR:
-.PHONY: help demo dev test test-slow ready compiled system-tools test-containers images lint bench soak chaos mutants abi stubs docs site surface lock clean
+.PHONY: help demo dev test test-integration test-network test-containers test-report ready compiled system-tools images lint bench soak chaos mutants abi stubs docs site surface lock clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -26,14 +29,23 @@ demo: .setup/run .setup/chain ## Run a workflow on a local network of five opera
 dev: .setup/run .setup/chain ## Keep a local network running
 	@$(BIN)/hourglass dev
 
-test: ## Run the quick suite (15 to 30 minutes on two cores)
+test: .setup/dev .setup/chain ## Run the quick tier: the tests that start no process, and a few live networks
+	$(BIN)/pytest --tier quick -n $(CORES) --dist worksteal $(PYTEST)
+
+test-integration: ## Run the tests that start processes, such as anvil, NATS, forge or a browser
 	+@$(MAKE) --no-print-directory -j 4 ready
 	cd clients/typescript && npm test --silent
-	$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow and not containers and not soak" $(PYTEST)
+	$(BIN)/pytest --tier integration -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST)
 
-test-slow: ## Run the remaining tests that need no Docker engine, mostly end-to-end
+test-network: ## Run the tests that start a live network, one at a time on each core
 	+@$(MAKE) --no-print-directory -j 4 ready
-	$(BIN)/pytest -n $(SLOW_WORKERS) --dist loadfile --no-loadscope-reorder -m "slow and not containers and not soak" $(PYTEST) $(SLOW_FILES)
+	$(BIN)/pytest --tier network -n $(CORES) --dist loadfile --no-loadscope-reorder $(PYTEST)
+
+test-containers: .setup/dev .setup/chain ## Run the tests that need a Docker engine, installing and starting one if need be
+	PYTHONPATH=tests $(BIN)/python -m containers --tier containers -n $(CORES) --dist loadfile --no-loadscope-reorder $(PYTEST)
+
+test-report: .setup/dev .setup/chain ## Print the CPU time of each tier's latest run, and check that the tiers left no test out
+	@PYTHONPATH=tests $(BIN)/python -m tiers
 
 ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
 
@@ -44,13 +56,11 @@ compiled: .setup/contracts
 system-tools: .setup/dev ## Install the system programs that some tests need, such as Docker and Chromium, with apt
 	@PYTHONPATH=tests $(BIN)/python -m system_tools
 
-test-containers: .setup/dev .setup/chain ## Run the tests that need a Docker engine, installing and starting one if need be
-	PYTHONPATH=tests $(BIN)/python -m containers $(PYTEST)
-
 lint: .setup/dev .setup/contracts .setup/typescript ## Check style, types and the import rules
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy hourglass agent aggregator messages examples
+	$(BIN)/mypy --platform darwin --cache-dir "$(MYPY_CACHE)/darwin" hourglass agent aggregator messages examples
 	$(BIN)/mypy deploy/devkit/workflow.py
 	MYPYPATH=contracts $(BIN)/mypy contracts/*.py
 	for one in $$(dirname hourglass/templates/*/workflow.py); do MYPYPATH=$$one $(BIN)/mypy $$one/*.py $$one/tests/*.py || exit; done
@@ -124,8 +134,8 @@ clean: ## Remove the installed tools and environments
 .setup/venv:
 	@echo "Setting up: virtual environment"
 	@mkdir -p .setup
-	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or later is needed, this is " + sys.version.split()[0] if sys.version_info < (3, 11) else 0)'
-	@$(PYTHON) -m venv .venv
+	@$(or $(OPTIMIZED_PYTHON),$(PYTHON)) -c 'import sys; sys.exit("Python 3.11 or later is needed, this is " + sys.version.split()[0] if sys.version_info < (3, 11) else 0)'
+	@$(or $(OPTIMIZED_PYTHON),$(PYTHON)) -m venv .venv
 	@touch $@
 
 .setup/run: .setup/venv requirements/install.txt requirements/run.txt requirements/client.txt requirements/build.txt pyproject.toml
@@ -167,6 +177,7 @@ clean: ## Remove the installed tools and environments
 	@.setup/analysis/bin/pip install -q --disable-pip-version-check --require-hashes -r requirements/analysis.txt
 	@touch $@
 
+# MkDocs needs a later patch release of Python than Debian 12's.
 .setup/site/ready: requirements/docs.txt
 	@echo "Setting up: MkDocs"
 	@$(PYTHON) -m venv .setup/site

@@ -1,5 +1,6 @@
 """For every test: the recursion limit stays what it is, whichever test loads py_ecc first; a slow machine has time."""
 
+import gc
 import signal
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator
@@ -20,6 +21,8 @@ from hourglass.testing.chain_under_test import ChainUnderTest
 with preserve_recursion_limit():
     import py_ecc as py_ecc
 
+pytest_plugins = ("tiers.resources", "tiers.costs")
+
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Where a shell runs tests in the background, they ignore Ctrl-C, and so does whatever they start and interrupt.
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -32,9 +35,16 @@ settings.register_profile("any machine", deadline=None, suppress_health_check=[H
 settings.load_profile("any machine")
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    if item.get_closest_marker("slow") and "mark.slow" not in item.path.read_text("utf-8"):
-        raise pytest.UsageError(f"`make test-slow` would miss {item.nodeid}: write `mark.slow` in its file.")
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep the collected tests and their imports from the garbage collector, which would scan them again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.hookimpl(trylast=True)

@@ -13,9 +13,14 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  ci:
+  tier:
+    name: ${{ matrix.tier }}
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: [quick, lint, integration, network, containers]
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
@@ -29,7 +34,69 @@ jobs:
         with:
           node-version: "22"
       - uses: actions/setup-go@v6
+        if: matrix.tier == 'integration' || matrix.tier == 'network'
         with:
           go-version-file: tests/amsterdam/node/go.mod
           cache-dependency-path: tests/amsterdam/node/go.sum
-      - run: .ci/run
+      # solc and mypy look up their output by its input. No test result is cached.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/hourglass/solc
+            ~/.cache/hourglass/mypy
+          key: compilers-${{ matrix.tier }}-${{ github.sha }}
+          restore-keys: compilers-${{ matrix.tier }}-
+      - run: .ci/run ${{ matrix.tier }}
+      - name: Run the tests that need root
+        if: matrix.tier == 'quick'
+        run: sudo env CI=true "PATH=$PATH" .venv/bin/pytest -q -m root
+      - uses: actions/upload-artifact@v4
+        if: matrix.tier != 'lint'
+        with:
+          name: tier-${{ matrix.tier }}
+          path: build/tiers/*.json
+          overwrite: true
+
+  # Fails unless every tier passed, and the tiers together ran every test.
+  ci:
+    needs: tier
+    if: ${{ !cancelled() }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - run: test "${{ needs.tier.result }}" = success
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: tier-*
+          path: build/tiers
+          merge-multiple: true
+      - run: make test-report
+
+  platform:
+    name: ${{ matrix.runner }}
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "22"
+      - run: make demo
+      # Without CI, a test that needs Linux or x86-64 is skipped with its reason.
+      - run: env -u CI PATIENCE=2 make test

@@ -48,7 +48,7 @@ from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.streams import StreamValue
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 
 Fork = Callable[[str], None]
 THRESHOLD = 6_667

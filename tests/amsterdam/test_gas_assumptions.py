@@ -28,7 +28,7 @@ from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, WorkflowId
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 
 GWEI = 10**9
 RESULT = b"\x01" * 32

@@ -7,9 +7,10 @@ from margins import HIGHEST_GAS_PRICE_WEI, assert_aggregators_earn_only_from_res
 
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, measure_month
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.timeout(300)]
 
 
+@pytest.mark.processes
 async def test_aggregators_earn_from_a_feed_and_a_keeper(on_fork: Callable[[str], None]) -> None:
     on_fork("amsterdam")
     for scenario in SCENARIOS:

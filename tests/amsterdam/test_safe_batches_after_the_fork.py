@@ -13,7 +13,7 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registrations
 from hourglass.testing.deployment import DeploymentScript, deploy_local
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.timeout(300)]
 
 SOURCE = """
 from hourglass import Context, Workflow
@@ -29,6 +29,7 @@ FEEDS = "contracts:\n" + "".join(
 )
 
 
+@pytest.mark.processes
 async def test_a_safes_batches_are_split_and_reported_by_the_forks_gas(
     on_fork: Callable[[str], None], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

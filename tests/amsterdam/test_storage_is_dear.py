@@ -24,7 +24,7 @@ from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 
 WIDE = WorkflowDefinition(
     "wide",

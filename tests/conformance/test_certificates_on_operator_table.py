@@ -26,7 +26,7 @@ STALE_SET = 6
 CALL_GAS = 5_000_000
 """Far more than any certificate here costs, far less than what an off-curve point burns on EigenLayer's verifier."""
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 
 
 def _load(name: str) -> Any:

@@ -38,7 +38,7 @@ NOT_OURS = {
     "SignatureExpired()": "of other signatures that EigenLayer takes",
 }
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 
 
 @dataclass(frozen=True, slots=True)

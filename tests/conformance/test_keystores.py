@@ -19,6 +19,7 @@ def raw(case: dict[str, Any]) -> bytes:
     return json.dumps(case["keystore"]).encode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "case", KEYSTORES, ids=lambda case: case["file"].rsplit("/", 2)[-2] + case["file"][-15:]
 )

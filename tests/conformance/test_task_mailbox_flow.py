@@ -102,6 +102,7 @@ async def mailbox() -> AsyncIterator[Mailbox]:
         yield found
 
 
+@pytest.mark.processes
 async def test_a_task_has_the_vectors_hash_and_takes_their_certificate_and_no_lesser_one(
     mailbox: Mailbox,
 ) -> None:

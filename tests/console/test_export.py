@@ -10,7 +10,7 @@ from closed_port import CLOSED_URL
 from commands import refusal, run
 from console.scene import Scene
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 
 
 async def _export(folder: Path, aggregators: list[str], *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -32,7 +32,6 @@ async def test_an_execution_is_saved_as_a_file_that_needs_nothing_else(shown: Sc
     assert "http-equiv" in page
 
 
-@pytest.mark.slow
 async def test_what_no_aggregator_knows_is_refused_with_what_each_says(shown: Scene, tmp_path: Path) -> None:
     url = shown.url.removesuffix("/console/")
     said = refusal(await _export(tmp_path, [CLOSED_URL, url], "0x" + "00" * 32))

@@ -18,7 +18,7 @@ from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.network import memory_network
 from hourglass.workflow.execution import PhaseStatus
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 
 AXE = Path(__file__).parents[2] / "node_modules" / "axe-core" / "axe.min.js"
 SERIOUS = {"serious", "critical"}

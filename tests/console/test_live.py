@@ -72,6 +72,7 @@ async def test_however_many_want_a_page_the_node_s_own_work_has_its_turn_after_e
     assert max(Counter(made_in).values()) <= 2
 
 
+@pytest.mark.processes
 async def test_a_phase_is_seen_to_complete_without_another_look(shown: Scene, visit: Open) -> None:
     execution = await shown.network.execute(HELD)
     page = await visit(shown.page_of(execution))

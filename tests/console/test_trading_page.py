@@ -29,7 +29,7 @@ from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400)]
 PACKAGES = Path(__file__).parents[2] / "clients" / "typescript" / "node_modules"
 WALLET = """url => {
   window.wallet = { chainId: "0x1", refusals: {}, sent: 0 };
@@ -147,7 +147,7 @@ async def trade_with_wallet(page: Page, rpc_url: str) -> None:
     await expect(page.locator("tbody td:nth-child(4)")).to_have_text(["2", "", ""])
 
 
-@pytest.mark.parametrize("is_remote_ecdsa", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("is_remote_ecdsa", [False, True])
 async def test_page_trades_on_verified_prices(browser: Browser, project: Path, is_remote_ecdsa: bool) -> None:
     port = await free_port()
     options = ["--streams-port", str(port)]
@@ -172,7 +172,6 @@ async def test_page_trades_on_verified_prices(browser: Browser, project: Path, i
             await trade_with_wallet(page, chain.rpc_url)
 
 
-@pytest.mark.slow
 async def test_page_and_event_source_outlast_aggregators(
     browser: Browser, project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

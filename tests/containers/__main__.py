@@ -1,4 +1,4 @@
-"""`python -m containers [PYTEST ARGUMENTS]`: an engine and the images once, then three groups of tests at once.
+"""`python -m containers [PYTEST ARGUMENTS]`: start an engine and build the images once, then run the tests.
 
 `python -m containers --images` only builds the images. A later run finds their layers in the engine's cache.
 """
@@ -12,7 +12,6 @@ from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine
 from system_tools import CONTAINER_TOOLS, UnavailableError, install, report
 
 HERE = Path(__file__).parent
-SIDE_BY_SIDE = ("-n", "3", "--dist", "loadfile", "--no-loadscope-reorder")
 
 
 def main() -> int:
@@ -26,7 +25,7 @@ def main() -> int:
                 # The upgrade test repeats this build and reports its failure.
                 subprocess.run(BUILD_PREVIOUS_IMAGES, check=False)
                 return 0
-            command = [sys.executable, "-m", "pytest", str(HERE), *SIDE_BY_SIDE, *sys.argv[1:]]
+            command = [sys.executable, "-m", "pytest", str(HERE), *sys.argv[1:]]
             return subprocess.run(command, env=os.environ | {BUILT: "1"}, check=False).returncode
     except UnavailableError as error:
         return report(error)

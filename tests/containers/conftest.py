@@ -29,11 +29,10 @@ FIGURE = "measured"
 
 
 GROUPS = (
-    ("test_upgrade", "test_performer_container", "test_sandbox_in_image", "test_several_services"),
+    ("test_upgrade", "test_bus_outages", "test_compose", "test_links"),
     ("test_releases", "test_hosts"),
-    ("test_bus_outages", "test_compose", "test_links"),
 )
-"""The files of each worker, balanced by duration. xdist's own choice gives the two longest files to one worker."""
+"""The long files of two workers, balanced by duration. xdist's own choice gives the two longest files to one worker."""
 
 
 class GroupScheduling(LoadFileScheduling):

@@ -106,12 +106,14 @@ def _signatures(abi: list[Any], kind: str) -> list[str]:
     return [abi_to_signature(entry) for entry in abi if entry["type"] == kind]
 
 
+@pytest.mark.processes
 def test_the_committed_data_is_what_the_sources_compile_to(compiled: ModuleType) -> None:
     for name in compiled.EXPORTED:
         committed = (PACKAGE_DATA / f"{name}.json").read_text("utf-8")
         assert committed == compiled.exported(name), f"{name}.json is out of date: run `make abi`"
 
 
+@pytest.mark.processes
 def test_projects_get_the_sources_as_they_are(compiled: ModuleType) -> None:
     committed = {
         path.relative_to(compiled.FOR_PROJECTS).as_posix(): path.read_text("utf-8")
@@ -134,6 +136,7 @@ def test_every_contract_can_be_deployed_on_the_amsterdam_fork(name: str) -> None
     assert size * AMSTERDAM.code_byte + CREATION_GAS <= MAX_SIMULATION_GAS
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("name", EXPORTED)
 def test_every_contract_leaves_room_below_the_size_limit(name: str, compiled: ModuleType) -> None:
     folder = compiled.CONTRACTS / "out" / ("dense" if name in compiled.DENSE else "")
@@ -153,6 +156,7 @@ def test_the_bytecode_is_complete(name: str) -> None:
 # ── The state machine, whose halves have one ABI ──────────────────────────────────────────────────────
 
 
+@pytest.mark.processes
 def test_the_state_machines_abi_is_its_whole_interface(compiled: ModuleType) -> None:
     abi = _committed("WorkflowStateMachine")["abi"]
     interface = _compiled(compiled, "IWorkflowStateMachine", "IWorkflowStateMachine")["abi"]
@@ -162,6 +166,7 @@ def test_the_state_machines_abi_is_its_whole_interface(compiled: ModuleType) -> 
         assert wanted - set(_signatures(abi, kind)) == set()
 
 
+@pytest.mark.processes
 def test_the_state_machines_abi_names_every_error_that_passes_through(compiled: ModuleType) -> None:
     errors = set(_signatures(_committed("WorkflowStateMachine")["abi"], "error"))
     for source, name in (
@@ -181,6 +186,7 @@ def test_no_two_entries_of_the_state_machines_abi_answer_to_one_selector(kind: s
     assert len(selectors) == len(signatures) > 0
 
 
+@pytest.mark.processes
 def test_the_half_that_answers_first_hides_nothing_of_the_other(compiled: ModuleType) -> None:
     """A selector that both know is the same function of the same base: a role's, say."""
     first = _compiled(compiled, "WorkflowStateMachine", "WorkflowStateMachine")["methodIdentifiers"]

@@ -16,6 +16,7 @@ def artifact(name: str, parameter_type: str, notice: str | None = "Does somethin
     }
 
 
+@pytest.mark.processes
 def test_the_committed_catalogue_is_current(compiled: ModuleType, export_catalogue: ModuleType) -> None:
     committed = export_catalogue.CATALOGUE.read_text("utf-8")
     assert committed == export_catalogue.catalogue(compiled.documented()), "run `make abi`"

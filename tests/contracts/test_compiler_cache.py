@@ -6,7 +6,10 @@ import os
 import subprocess
 from pathlib import Path
 
+import pytest
 from foundry import CONTRACTS
+
+pytestmark = pytest.mark.processes
 
 
 def compile_in(folder, source):

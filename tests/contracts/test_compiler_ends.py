@@ -6,6 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pytest
 from leftover_processes import until_gone
 
 CONTRACTS = Path(__file__).parents[2] / "contracts"
@@ -14,6 +15,7 @@ FUNCTIONS = 3_000
 """Compiling so many takes minutes; and the text is longer than a pipe holds."""
 
 
+@pytest.mark.processes
 def test_a_compiler_at_work_ends_when_its_parent_is_killed() -> None:
     functions = "".join(
         f"function f{n}(uint a) external returns (uint) {{ for (uint i; i < a; ++i) s += a * {n}; return s; }}\n"

@@ -37,6 +37,7 @@ def _artifact(folder: Path, name: str) -> dict[str, Any]:
     return artifact
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("source", "name"), SOURCES)
 def test_every_error_has_its_notice(source: str, name: str, compiled: ModuleType) -> None:
     artifact = _artifact(compiled.CONTRACTS / "out" / f"{source}.sol", name)

@@ -10,7 +10,10 @@ from effort import share
 from hourglass.runtime.process_group import child_process_group
 
 CONTRACTS = Path(__file__).parents[2] / "contracts"
-pytestmark = pytest.mark.timeout(400)  # The first build on a fresh machine, with the other tests beside it.
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.timeout(400),
+]  # The first build on a fresh machine, with the other tests beside it.
 
 
 def _run(forge: Path, *arguments: str) -> subprocess.CompletedProcess[str]:

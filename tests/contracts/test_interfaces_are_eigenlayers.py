@@ -27,6 +27,7 @@ AT_LEAST = {
 pytestmark = pytest.mark.timeout(400)
 
 
+@pytest.mark.processes
 def test_every_interface_is_part_of_eigenlayers(compiled: ModuleType) -> None:
     found = list(_interfaces(compiled.CONTRACTS))
     assert {name for name, _ in found} >= AT_LEAST

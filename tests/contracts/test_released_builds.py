@@ -131,6 +131,7 @@ def repository(released_builds: ModuleType, tmp_path: Path, monkeypatch: pytest.
     return Repository(released_builds, tmp_path)
 
 
+@pytest.mark.processes
 def test_the_decision_selects_the_build(repository: Repository) -> None:
     assert repository.choose("0x01") == "0x01"
     assert repository.choose("0x02", keep="0x02") == "0x01"
@@ -138,6 +139,7 @@ def test_the_decision_selects_the_build(repository: Repository) -> None:
     assert repository.choose("0x02", [], replace="0x02") == "0x02"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("compiled", "decision"),
     [
@@ -157,6 +159,7 @@ def test_a_missing_or_outdated_decision_is_rejected(
         repository.choose(compiled, **decision)
 
 
+@pytest.mark.processes
 def test_a_release_freezes_only_new_builds_and_the_latest_is_kept(repository: Repository) -> None:
     assert repository.release("0x01") == []
     assert repository.release("0x02") == ["Feed"]

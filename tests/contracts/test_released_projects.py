@@ -15,7 +15,8 @@ from hourglass.cli.app import app
 from hourglass.operations.project.outdated_contracts import NO_HALT, NO_TABLE_CHECK, find_outdated_contracts
 from hourglass.operations.project.solidity import LIBRARY, SOURCES, library_files
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
+
 
 WITHOUT_TEMPLATES, FIRST_LIBRARY = "570094b", "dbc3f360"
 FEED = "contracts/consumers/GuardedPriceFeed.sol"

@@ -17,6 +17,7 @@ def test_the_first_release_is_among_those_compared() -> None:
     assert "storage-0.1.0.json" in {path.name for path in RELEASES}
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.stem)
 def test_the_sources_read_what_a_release_wrote(
     release: Path, storage_layout: ModuleType, compiled: ModuleType

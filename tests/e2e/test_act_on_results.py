@@ -41,7 +41,7 @@ alarm = Workflow("alarm")
 async def check(ctx: Context) -> bool:
     return True
 """
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # A dozen commands, each a process of its own.
+pytestmark = [pytest.mark.network, pytest.mark.timeout(400)]  # A dozen commands, each a process of its own.
 
 
 @dataclass(slots=True)

@@ -18,7 +18,7 @@ from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_loc
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 
 SINGLE, UNANIMOUS = f"{WORKFLOWS / 'single.py'}:single", f"{WORKFLOWS / 'unanimous.py'}:unanimous"
 MISSED_PHASES = 100

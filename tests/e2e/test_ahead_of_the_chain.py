@@ -19,7 +19,7 @@ from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module")]
 
 T = TypeVar("T")
 BLOCK_S = 12

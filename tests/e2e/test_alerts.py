@@ -15,7 +15,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 ETHER = 10**18
 SILENT, POOR, NOT_READY = "HourglassOperatorSilent", "HourglassBalanceLow", "HourglassNodeNotReady"

@@ -82,6 +82,7 @@ def core(tmp_path: Path) -> Core:
     return Core(source, prefix / "bin" / "python", environment)
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(300)
 def test_core_passes_strict_mypy(core: Core) -> None:
     # The cache only saves time: mypy checks a module again if its source or one of its imports changed or is missing.
@@ -125,6 +126,7 @@ async def running(core: Core, node: LocalNode) -> AsyncIterator[None]:
             await process.wait()
 
 
+@pytest.mark.network
 async def test_core_completes_all_five_phase_types(core: Core) -> None:
     operators = tuple(
         OperatorPlan(f"operator-{number}", 100, (FIVE_TYPES,), {"OBSERVES": "101"}) for number in (1, 2)

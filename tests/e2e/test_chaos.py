@@ -4,7 +4,8 @@ import pytest
 from e2e.chaos.plan import ALL, Plan
 from e2e.chaos.run import run
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 STORM_S = 45.0
 LONGEST_S = 6.0

@@ -16,6 +16,8 @@ from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.runtime.process_group import child_process_group
 
+pytestmark = pytest.mark.network
+
 
 def answer(finished: subprocess.CompletedProcess[str]) -> Any:
     assert finished.returncode == 0, finished.stderr
@@ -86,7 +88,6 @@ def dev(tmp_path: Path) -> Iterator[Running]:
         running.interrupt()
 
 
-@pytest.mark.slow
 def test_a_workflow_is_registered_executed_and_looked_at_on_the_local_network(
     dev: Running, tmp_path: Path
 ) -> None:
@@ -134,7 +135,6 @@ def test_ctrl_c_leaves_no_process_and_no_file(dev: Running, tmp_path: Path) -> N
     assert [path.name for path in tmp_path.iterdir()] == ["tmp"]
 
 
-@pytest.mark.slow
 def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path) -> None:
     measuring = Running("bench", "phase", "--runs", "100000", cwd=tmp_path)
     eventually_blocking(lambda: len(children_of(measuring.process.pid)) >= 8, "the network's processes")
@@ -143,14 +143,12 @@ def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path
     assert list(measuring.temporary.iterdir()) == []
 
 
-@pytest.mark.slow
 def test_a_benchmark_prints_only_its_results(tmp_path: Path) -> None:
     finished = run("bench", "releases", "--operators", "1", "--count", "1", "-o", "json", cwd=tmp_path)
     assert finished.returncode == 0, finished.stderr
     assert json.loads(finished.stdout)[0]["figure"].startswith("publish")
 
 
-@pytest.mark.slow
 def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -> None:
     finished = run("demo", cwd=tmp_path)
     assert finished.returncode == 0, finished.stdout + finished.stderr
@@ -159,7 +157,6 @@ def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.slow
 def test_keys_are_made_shown_and_imported_without_showing_the_secret(tmp_path: Path) -> None:
     (tmp_path / "password").write_text("correct horse")
     secret = ("--password-file", "password", "-o", "json")

@@ -8,7 +8,8 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 PAYMENTS = f"{WORKFLOWS / 'payments.py'}:payments"
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import aiohttp
 import commands
+import pytest
 import samples
 import yaml
 from local_network_driver import LocalNetworkDriver, Start
@@ -27,6 +28,9 @@ from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Round, Tick
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import subject_of
 from messages.wire import encode
+
+pytestmark = pytest.mark.network
+
 
 PHASE = PhaseIndex(1)
 

@@ -19,6 +19,9 @@ from waiting import eventually_blocking
 
 from hourglass.cli.app import app
 
+pytestmark = pytest.mark.network
+
+
 CONTRACTS = Path(__file__).parent / "contracts"
 WORKFLOW = """
 from hourglass import Context, Workflow
@@ -105,7 +108,6 @@ def test_a_price_feed_that_a_command_deploys_has_the_certified_price(scene: Scen
     assert (shown["description"], shown["answer"]) == ("ETH / USD", "5001.10")
 
 
-@pytest.mark.slow
 def test_a_consumer_that_is_deployed_again_is_the_one_that_is_there(scene: Scene) -> None:
     options = ("price-feed", "relay", "--decimals", "8")
     first, again = [scene.ask("deploy", *options) for _ in range(2)]
@@ -116,7 +118,6 @@ def test_a_consumer_that_is_deployed_again_is_the_one_that_is_there(scene: Scene
     )
 
 
-@pytest.mark.slow
 def test_a_guard_pauses_a_contract_on_a_yes_and_not_on_a_no(scene: Scene) -> None:
     vault = scene.author.create(scene.shell.folder, f"{CONTRACTS}/Vault.sol:Vault")
     made = scene.act("alarm", "fixed-call", "--target", vault, "--call", "pause()")
@@ -131,7 +132,6 @@ def test_a_guard_pauses_a_contract_on_a_yes_and_not_on_a_no(scene: Scene) -> Non
     assert scene.author.read(vault, "paused()")
 
 
-@pytest.mark.slow
 def test_a_contract_written_for_chainlink_s_cre_takes_results_as_it_is(scene: Scene) -> None:
     workflow = scene.ask("workflow", "register", scene.file("reserves"))["workflow id"]
     name = hashlib.sha256(b"reserves").hexdigest()[:10]
@@ -146,7 +146,6 @@ def test_a_contract_written_for_chainlink_s_cre_takes_results_as_it_is(scene: Sc
     assert scene.author.read(consumer, "amount()") == 7_000, "the later one is older"
 
 
-@pytest.mark.slow
 def test_what_a_result_starts_has_consumers_of_its_own(scene: Scene) -> None:
     feed = scene.act("prices", "price-feed", "--decimals", "3")["consumer"]
     scene.act("first", "workflow-starter", "--starts", "prices")
@@ -167,7 +166,6 @@ def neighbour(scene: Scene, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         yield Shell(folder, folder / ".hourglass" / "network.yaml")
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_a_result_starts_a_workflow_of_another_avs_which_completes(scene: Scene, neighbour: Shell) -> None:
     theirs = yaml.safe_load(neighbour.network_file.read_text("utf-8"))["chain"]["state_machine"]
@@ -185,7 +183,6 @@ def test_a_result_starts_a_workflow_of_another_avs_which_completes(scene: Scene,
     assert bytes.fromhex(last["result"][2:]).decode() == f"agreed on {agreed}", "of this payload"
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_a_devkit_project_s_results_are_delivered(neighbour: Shell) -> None:
     made = neighbour.ask("deploy", "price-feed", "workflow.py", "--decimals", "0")

@@ -24,7 +24,8 @@ from hourglass.extensions.insurance.contract import (
 from hourglass.operations.progress import Progress
 from hourglass.testing.development_chain import DevelopmentChain
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 COVERED = f"{Path(__file__).parent / 'workflows' / 'covered.py'}:covered"
 PHASE_TIMEOUT_S = 300

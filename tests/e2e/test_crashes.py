@@ -9,7 +9,7 @@ from local_network_driver import Start, Witnessing
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 def gates(tmp_path: Path) -> list[Path]:

@@ -31,7 +31,8 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 SPEC = f"{WORKFLOWS / 'single.py'}:single"
 WAITS = f"{WORKFLOWS / 'seen.py'}:seen"

@@ -35,9 +35,10 @@ from hourglass.testing.nats_server import free_port
 from hourglass.testing.task_mailbox import TaskTerms
 from hourglass.workflow.identifiers import Address
 
-pytestmark = pytest.mark.timeout(
-    400
-)  # A dozen processes, one after the other, with the other tests beside them.
+pytestmark = [
+    pytest.mark.network,
+    pytest.mark.timeout(400),
+]  # A dozen processes, one after the other, with the other tests beside them.
 APP = address_of(bytes.fromhex(KEYS[2][2:]))
 
 
@@ -90,7 +91,6 @@ async def test_a_project_is_deployed_run_and_called_by_its_scripts(anvil: Anvil,
     assert {path.stat().st_mode & 0o777 for path in secrets} == {0o600}
 
 
-@pytest.mark.slow
 async def test_what_became_of_an_execution_is_asked_by_the_same_script(anvil: Anvil, tmp_path: Path) -> None:
     project = Project.create(
         tmp_path / "avs", context(anvil.rpc_url), verifier="local", api_port=await free_port()
@@ -117,7 +117,6 @@ async def test_what_became_of_an_execution_is_asked_by_the_same_script(anvil: An
         assert "has no execution" in refusal(unknown)
 
 
-@pytest.mark.slow
 async def test_operators_and_stake_are_eigenlayers_where_the_context_names_its_contracts(
     anvil: Anvil, tmp_path: Path
 ) -> None:
@@ -185,7 +184,6 @@ async def view(anvil: Anvil, contract: str, address: str, function: str, *argume
     return answer
 
 
-@pytest.mark.slow
 async def test_operators_with_ecdsa_keys_work_workflows_and_tasks(anvil: Anvil, tmp_path: Path) -> None:
     """As Hourglass's own template has them."""
     project = Project.create(
@@ -201,7 +199,6 @@ async def test_operators_with_ecdsa_keys_work_workflows_and_tasks(anvil: Anvil, 
         assert answer["result"] == "0x" + hashlib.sha256(encode(["string"], ["hello"])).hexdigest()
 
 
-@pytest.mark.slow
 async def test_whoever_waited_in_vain_for_a_task_is_told_which_command_says_why(
     anvil: Anvil, tmp_path: Path
 ) -> None:
@@ -219,7 +216,6 @@ async def test_whoever_waited_in_vain_for_a_task_is_told_which_command_says_why(
     assert f"hourglass debug {answer['taskHash']}" in finished.stderr
 
 
-@pytest.mark.slow
 async def test_what_is_missing_is_said_before_anything_is_sent(anvil: Anvil, tmp_path: Path) -> None:
     layers = {
         "l1": {"allocation_manager": AVS},

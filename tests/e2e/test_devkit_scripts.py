@@ -11,6 +11,9 @@ import yaml
 from commands import refusal
 from devkit_project import TEMPLATE, Project, context, printed
 
+pytestmark = pytest.mark.processes
+
+
 SCRIPTS = {
     "init",
     "build",
@@ -71,7 +74,6 @@ def test_the_template_has_every_script_and_each_can_be_run() -> None:
     assert {line.split()[0] for line in listed.stdout.splitlines()} <= {"100755"}, "also in a clone"
 
 
-@pytest.mark.slow
 def test_scripts_print_json_alone_and_talk_on_standard_error(project: Project) -> None:
     assert printed(project.with_context("getOperatorSets")).keys() == {"operator_sets"}
     assert printed(project.with_context("getOperatorRegistrationMetadata")).keys() == {
@@ -79,7 +81,6 @@ def test_scripts_print_json_alone_and_talk_on_standard_error(project: Project) -
     }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("script", sorted(TAKES_CONTEXT))
 def test_what_is_no_context_is_refused_with_advice_and_nothing_on_standard_output(
     project: Project, script: str
@@ -149,13 +150,11 @@ def test_build_makes_the_image_and_names_it_as_devkit_keeps_it(project: Project,
     assert json.loads(abi.read_text("utf-8"))["abi"]
 
 
-@pytest.mark.slow
 def test_build_takes_the_language_that_newer_releases_of_devkit_name(project: Project, docker: str) -> None:
     built = printed(project.run("build", "--image", "my-avs", "--tag", "0", "--lang", "go", PATH=docker))
     assert built["artifact"]["component"] == "my-avs-performer:0"
 
 
-@pytest.mark.slow
 def test_build_without_an_engine_checks_the_code_and_says_what_is_missing(
     project: Project, docker: str
 ) -> None:
@@ -165,14 +164,12 @@ def test_build_without_an_engine_checks_the_code_and_says_what_is_missing(
     assert "workflow.py:oracle: oracle, 2 phases" in finished.stderr
 
 
-@pytest.mark.slow
 def test_build_fails_with_dockers_own_words_or_the_workflows(project: Project, docker: str) -> None:
     assert "docker build failed with code 9" in refusal(project.run("build", PATH=docker, BROKEN="1"))
     (project.folder / "workflow.py").write_text("import nothing_of_the_kind\n", "utf-8")
     assert "workflow.py, line 1: ModuleNotFoundError" in refusal(project.run("build", PATH=docker))
 
 
-@pytest.mark.slow
 def test_test_checks_definitions_and_runs_the_projects_tests(project: Project) -> None:
     finished = project.run("test", project.context_json)
     assert (finished.returncode, finished.stdout) == (0, ""), finished.stderr
@@ -220,7 +217,6 @@ def test_release_says_per_operator_set_what_runs_there(project: Project, docker:
     assert "--platform linux/amd64,linux/arm64 --tag ghcr.io/me/avs:performer-4 --push" in calls
 
 
-@pytest.mark.slow
 def test_release_makes_a_builder_for_other_platforms_where_docker_has_none(
     project: Project, docker: str
 ) -> None:
@@ -235,7 +231,6 @@ def test_release_makes_a_builder_for_other_platforms_where_docker_has_none(
     assert calls.read_text("utf-8").count("buildx build --builder multiarch ") == 2
 
 
-@pytest.mark.slow
 def test_release_refuses_hourglass_s_own_image_which_a_project_that_moves_over_still_names(
     project: Project, docker: str
 ) -> None:

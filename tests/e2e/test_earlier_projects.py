@@ -13,6 +13,9 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.operations.project.settings import load_project
 from hourglass.project.workflow_files import load_workflow
 
+pytestmark = pytest.mark.processes
+
+
 RELEASE = "dbc3f360313452fc4ca47799a1bc6b71d21f2429"
 DEFINITION_HASHES = {
     "price-oracle": "cd0dc60fbe299f995bbb9b7d04c52b1dc8446e1fce2fe7d6552de2b3f1340cfa",
@@ -39,7 +42,6 @@ def test_an_earlier_project_compiles_to_the_same_definition(templates: Path, tem
     assert definition_hash(load_workflow(spec).compile()).hex() == DEFINITION_HASHES[template]
 
 
-@pytest.mark.slow
 def test_earlier_projects_pass_their_own_workflow_tests(templates: Path) -> None:
     command = [sys.executable, "-m", "pytest", "-q", "-o", "asyncio_mode=auto", "tests/test_workflow.py"]
     with ExitStack() as stack:

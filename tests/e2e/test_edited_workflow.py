@@ -6,7 +6,8 @@ import pytest
 from commands import local_network
 from waiting import eventually_blocking
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 SOURCE = """
 from hourglass import Context, Workflow

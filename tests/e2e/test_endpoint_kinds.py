@@ -12,7 +12,8 @@ from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 SPEC = f"{WORKFLOWS / 'single.py'}:single"
 ANNOUNCED = "new blocks are announced"

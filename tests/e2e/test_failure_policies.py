@@ -10,7 +10,7 @@ from hourglass.chain.calls import CancelExecution
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module")]
 
 SPECS = {name: f"{WORKFLOWS / 'policies.py'}:{name}" for name in ("fallback", "going_on", "limited")}
 

@@ -19,7 +19,8 @@ from hourglass.cli.common.network import load_network
 from hourglass.devtools.bench.deliveries import NO_OP_CONSUMER_BYTECODE
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 WORKFLOWS = Path(__file__).parent / "workflows"
 SINGLE, GATES = WORKFLOWS / "single.py", WORKFLOWS / "gates.py"

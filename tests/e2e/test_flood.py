@@ -3,11 +3,13 @@
 import pytest
 from e2e.flood.run import flooded
 
+pytestmark = pytest.mark.network
+
+
 FLOOD_S = 8.0
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.slow
 async def test_member_flooding_the_bus_is_identified_and_blocks_no_other_node() -> None:
     said: list[str] = []
     assert await flooded(FLOOD_S, said.append) == [], "\n".join(said)

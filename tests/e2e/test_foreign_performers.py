@@ -22,7 +22,8 @@ from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BasisPoints, ExecutionId, OperatorSetId
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 SPEC = f"{WORKFLOWS / 'foreign.py'}:shared"
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}

@@ -29,6 +29,9 @@ from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_loc
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, ExecutionId
 
+pytestmark = pytest.mark.network
+
+
 ONCE = """
 from hourglass import median
 
@@ -42,7 +45,6 @@ async def answer(ctx: Context) -> int:
 DEPOSIT_WEI = 10**17
 
 
-@pytest.mark.slow
 async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(tmp_path: Path) -> None:
     file, network_file = tmp_path / "ticker.py", tmp_path / "network.yaml"
 

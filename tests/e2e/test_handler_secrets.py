@@ -5,6 +5,7 @@ import base64
 import json
 from pathlib import Path
 
+import pytest
 from account_keys import use_account_key
 from foreign_performer import command
 from local_network_driver import LocalNetworkDriver
@@ -15,6 +16,9 @@ from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.execution import ExecutionStatus
+
+pytestmark = pytest.mark.network
+
 
 KEYS = {"python": "7be04d1a93c6f258", "grpc": "c41f9e07b2a6d835"}
 FEED = "https://api.example.com/v3/simple/price?ids=ethereum"

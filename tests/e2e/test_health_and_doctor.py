@@ -43,7 +43,7 @@ from hourglass.testing.nats_server import HOSTS, authorize_nodes, free_port
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets
 from hourglass.workflow.identifiers import Address
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 
 SPEC = f"{WORKFLOWS / 'single.py'}:single"
 UNLIMITED = resource.RLIM_INFINITY

@@ -16,6 +16,9 @@ from e2e.installation import copy_installation, split_readme_commands
 from guides import blocks
 from waiting import TIMEOUT_S, eventually_blocking
 
+pytestmark = pytest.mark.network
+
+
 EXECUTION = re.compile(r"0x[0-9a-f]{64}")
 KEEPS_RUNNING = "hourglass dev"
 ACTED = "has acted on"
@@ -122,7 +125,6 @@ class Newcomer:
         )
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(1_800)
 def test_a_newcomer_gets_through_the_first_two_pages(
     tmp_path: Path, tmp_path_factory: pytest.TempPathFactory

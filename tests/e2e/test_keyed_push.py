@@ -13,7 +13,7 @@ from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 
 CHOSEN = ["WILD", *(f"K{number}" for number in range(12))]
 """More keys than fit in one transaction."""

@@ -16,6 +16,9 @@ from hourglass.client import Client, Streamed
 from hourglass.operations.project.templates import write_project
 from hourglass.project.workflow_files import load_workflow
 
+pytestmark = pytest.mark.network
+
+
 GUIDE = "docs/developers/keyed-streams.md"
 LIST_STREAM = """
 
@@ -25,7 +28,6 @@ async def depth(ctx: Context) -> list[int]:
 """
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_a_released_keyed_stream_reaches_the_command_and_the_client(tmp_path: Path) -> None:
     project = tmp_path / "perps"

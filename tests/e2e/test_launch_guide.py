@@ -12,6 +12,8 @@ import pytest
 from launch_guide import Reader
 from operator_quickstart import QuickstartReader
 
+pytestmark = pytest.mark.network
+
 
 def ether(said: str, label: str = "") -> Decimal:
     found = re.search(rf"{label} +([\d.]+) ETH", said)
@@ -44,7 +46,7 @@ def assert_counts(reader: Reader) -> None:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("owner", ["key", pytest.param("safe", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("owner", ["key", "safe"])
 async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_paid(
     tmp_path: Path, owner: str
 ) -> None:

@@ -27,7 +27,7 @@ from hourglass.testing.local_network import LocalNode, NetworkPlan, OperatorPlan
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.network, pytest.mark.timeout(300)]
 
 PAGE = (Path(__file__).parents[2] / "docs" / "operators" / "leave-bn254.md").read_text("utf-8")
 BLOCKS = re.findall(r"^```([^\n]*)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

@@ -7,7 +7,7 @@ from local_network_driver import Start
 
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 async def test_handlers_that_raise_die_or_return_the_wrong_type_are_named_and_done_without(

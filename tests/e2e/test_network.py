@@ -29,7 +29,7 @@ from messages.subjects import RESPONSES
 from messages.types import Attestation
 from messages.wire import decode
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.smoke, pytest.mark.network, pytest.mark.asyncio(loop_scope="module")]
 
 FIVE, SINGLE = f"{WORKFLOWS / 'five_types.py'}:five", f"{WORKFLOWS / 'single.py'}:single"
 HELD = f"{WORKFLOWS / 'held.py'}:held"

@@ -31,7 +31,7 @@ from messages.releases import ReleaseStatus, decode_release_state
 from messages.subjects import PHASES, agent_consumer_name
 
 GUIDE = "docs/operators/releases.md"
-pytestmark = pytest.mark.timeout(400)  # Each command is a process of its own.
+pytestmark = [pytest.mark.network, pytest.mark.timeout(400)]  # Each command is a process of its own.
 
 
 def apply(folder: Path, block: str) -> None:
@@ -42,7 +42,6 @@ def apply(folder: Path, block: str) -> None:
         (folder / name).write_text(yaml.safe_dump(settings | {"api": {"port": 0}}))
 
 
-@pytest.mark.slow
 async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) -> None:
     accept, with_secret = blocks(GUIDE, "yaml")
     doctor, listing, review, approve, reject = (

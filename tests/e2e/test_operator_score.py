@@ -26,7 +26,7 @@ from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.series import decode_series
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.network,
     pytest.mark.timeout(400),
 ]  # A network of its own for each, with the other tests beside them.
 

@@ -10,7 +10,7 @@ from waiting import eventually_blocking
 
 GUIDE = "docs/developers/other-chains.md"
 OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # Ten commands, each a process of its own.
+pytestmark = [pytest.mark.network, pytest.mark.timeout(400)]  # Ten commands, each a process of its own.
 
 
 def deploy(shell: Shell, line: str, label: str) -> str:

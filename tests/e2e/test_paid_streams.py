@@ -39,7 +39,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
 )
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.network, pytest.mark.timeout(240)]
 
 FILE = WORKFLOWS / "paid_ticker.py"
 STAKES = (500, 250, 150, 100)
@@ -216,7 +216,6 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
         )
 
 
-@pytest.mark.slow
 async def test_restarted_aggregators_settle_and_refund_a_stream_of_a_replaced_vault() -> None:
     async with paid_service("paid", is_ecdsa=False) as service:
         network, chain = service.network, service.chain
@@ -238,7 +237,6 @@ async def test_restarted_aggregators_settle_and_refund_a_stream_of_a_replaced_va
         assert bill["seconds settled"] > 0
 
 
-@pytest.mark.slow
 async def test_an_honest_aggregator_pays_the_operators_that_another_leaves_out() -> None:
     """An ECDSA certificate holds a bare quorum, so the honest aggregator must also count late signatures."""
     async with paid_service("paid", is_ecdsa=True) as service:

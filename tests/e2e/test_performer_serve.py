@@ -23,6 +23,9 @@ from agent.performers.grpc import EXECUTE_TASK
 from agent.performers.wire.performer_pb2 import TaskRequest
 from hourglass.runtime.process_group import child_process_group
 
+pytestmark = pytest.mark.processes
+
+
 WIRE = load("performer_wire")
 PATHS, CASES = WIRE["grpc_paths"], {case["message"]: raw(case["encoded"]) for case in WIRE["cases"]}
 SQUARES = """
@@ -112,7 +115,6 @@ def test_stock_clients_get_their_answer_byte_for_byte(served: tuple[int, subproc
     assert process.wait(TIMEOUT_S) == 0
 
 
-@pytest.mark.slow
 def test_what_is_under_way_ends_before_it_stops(
     served: tuple[int, subprocess.Popen[str]], tmp_path: Path
 ) -> None:
@@ -129,7 +131,6 @@ def test_what_is_under_way_ends_before_it_stops(
     assert process.wait(TIMEOUT_S) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [

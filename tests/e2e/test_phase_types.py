@@ -25,7 +25,8 @@ from messages.subjects import PHASES
 from messages.types import TickCertificate
 from messages.wire import decode
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 HOURLY = f"{EXAMPLES}/price_oracle/workflow.py:oracle"
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "gather_any_s": 0.4, "recall_s": 2.0, "resubmit_s": 0.5}

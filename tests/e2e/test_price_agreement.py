@@ -11,7 +11,8 @@ from hourglass.cli.local.dev import EXAMPLES, FEED_SEED
 from hourglass.testing.price_feed import NOISE_CENTS, SERIES_CENTS, serve_prices
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 WORKFLOW = f"{EXAMPLES}/price_agreement/workflow.py:oracle"
 BROKEN = f"{EXAMPLES}/price_agreement/broken.py:oracle"
@@ -21,6 +22,7 @@ async def waiting_transactions(play: LocalNetworkDriver) -> int:
     return int((await play.network.anvil.request("txpool_status"))["pending"], 16)
 
 
+@pytest.mark.smoke
 async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(start: Start) -> None:
     async with serve_prices(FEED_SEED) as feed:
         play = await start(WORKFLOW, specs={5: BROKEN}, price_feed=feed, block_s=3_600)

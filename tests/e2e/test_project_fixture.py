@@ -10,6 +10,9 @@ from waiting import TIMEOUT_S
 from hourglass.cli.local.fixed_addresses import compile_if_changed
 from hourglass.errors import ConfigError
 
+pytestmark = pytest.mark.processes
+
+
 AUTHORS_TEST = f"""
 import httpx
 import pytest
@@ -36,7 +39,6 @@ async def test_board(project_network):
 """
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(10 * TIMEOUT_S)
 def test_fixture_compiles_deploys_and_schedules_without_writing_addresses(tmp_path: Path) -> None:
     (tmp_path / "hourglass-workflow").symlink_to(ROOT)

@@ -32,7 +32,7 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 
 SOURCE = """
 from hourglass import Context, Workflow, moved_by, price_above
@@ -129,7 +129,7 @@ def accepting(*stakes: int) -> list[OperatorPlan]:
 
 @pytest.mark.parametrize(
     "stakes",
-    [(1,), pytest.param((30, 25, 20, 15, 10), marks=pytest.mark.slow)],
+    [(1,), (30, 25, 20, 15, 10)],
     ids=["one operator", "five operators"],
 )
 async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
@@ -186,7 +186,6 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
     assert all(earlier < later for (earlier, _), (later, _) in pairwise(author.values)), author.values
 
 
-@pytest.mark.slow
 async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a_change(
     tmp_path: Path,
 ) -> None:
@@ -245,7 +244,6 @@ async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a
         ] == 2
 
 
-@pytest.mark.slow
 async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_path: Path) -> None:
     async with author_on(tmp_path, *accepting(1, 1)) as author:
         (schedule,) = (await author.ask("release", "publish", "--deposit", "1"))["schedules"]
@@ -274,7 +272,6 @@ async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_p
         assert row["release"] == again["digest"]
 
 
-@pytest.mark.slow
 async def test_handover_ignores_third_parties_resumes_and_keeps_executions_that_it_cannot_replace(
     tmp_path: Path,
 ) -> None:

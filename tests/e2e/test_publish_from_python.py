@@ -16,7 +16,7 @@ from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.project.templates import write_project
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 
-pytestmark = pytest.mark.timeout(5 * TIMEOUT_S)
+pytestmark = [pytest.mark.network, pytest.mark.timeout(5 * TIMEOUT_S)]
 
 
 async def test_a_program_publishes_schedules_upgrades_and_rolls_back_a_template(tmp_path: Path) -> None:

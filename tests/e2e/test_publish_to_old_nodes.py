@@ -18,7 +18,7 @@ from e2e.test_update import unpack
 from hourglass.runtime.process_group import child_process_group
 from hourglass.testing.local_network import LocalNode, OperatorPlan
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 
 BEFORE_RELEASES = "f1ac5e8d91b7ab2a3b2bed64d9f75ad76df3a56c"
 SOURCE = """

@@ -12,7 +12,7 @@ from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber
 from hourglass.workflow.value_codecs import INTS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 async def test_handlers_read_the_chain_as_of_one_block_and_a_replay_reads_it_again(

@@ -14,7 +14,9 @@ from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_loc
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.value_codecs import INTS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
+
 HOLDER = "0x" + "70" * 20
 SOURCE = f"""
 from hourglass import Context, Workflow

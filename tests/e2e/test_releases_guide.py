@@ -43,7 +43,7 @@ async def denied(ctx: Context) -> str:
             names.append(name)
     return "denied: " + "+".join(names) + "."
 """
-pytestmark = [pytest.mark.timeout(15 * TIMEOUT_S)]
+pytestmark = [pytest.mark.network, pytest.mark.timeout(15 * TIMEOUT_S)]
 
 
 def add_dependency(project: Path, wheels: Path) -> None:
@@ -89,7 +89,6 @@ def wait_for_scheduled_execution(terminal: Terminal, list_executions: str, rpc_u
     eventually_blocking(has_completed, "a scheduled execution", timeout_s=3 * TIMEOUT_S)
 
 
-@pytest.mark.slow
 def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> None:
     terminal, wheels = Terminal(tmp_path), tmp_path / "wheels"
     wheels.mkdir()
@@ -128,7 +127,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
     )
 
 
-@pytest.mark.parametrize("is_new", [True, pytest.param(False, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("is_new", [True, False])
 def test_dev_confines_only_new_projects_also_after_an_edit(is_new: bool, tmp_path: Path) -> None:
     terminal, outside = Terminal(tmp_path), tmp_path / "outside.txt"
     outside.touch()

@@ -17,7 +17,7 @@ from hourglass.testing.local_network import LocalNode
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 def settings_file(process: NodeProcess) -> Path:

@@ -27,7 +27,7 @@ from hourglass.testing.local_network import LocalNode, NetworkPlan, OperatorPlan
 from hourglass.workflow.identifiers import ExecutionId
 from messages.subjects import agent_consumer_name
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 
 PAGE = "docs/developers/replace-an-operator.md"
 WORKFLOW = """\

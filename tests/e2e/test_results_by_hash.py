@@ -13,7 +13,8 @@ from local_network_driver import Start
 from hourglass.cli.workflow.executing import last_result
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 REPORT = 9 * b"abcd "
 LOUDER = REPORT.upper()

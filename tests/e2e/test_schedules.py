@@ -34,7 +34,8 @@ from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 SPEC = f"{WORKFLOWS / 'single.py'}:single"
 MOVED = f"{WORKFLOWS / 'moved.py'}:moved"

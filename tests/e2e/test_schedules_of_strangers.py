@@ -33,6 +33,9 @@ from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
 
+pytestmark = pytest.mark.network
+
+
 MOVED = f"{WORKFLOWS / 'moved.py'}:moved"
 AUDIT = f"{WORKFLOWS / 'audit.py'}:audit"
 ORACLE, DESK = (f"{WORKFLOWS / 'after.py'}:{name}" for name in ("oracle", "desk"))
@@ -164,7 +167,6 @@ async def test_after_trigger_ignores_third_party_results_and_accepts_trusted_sta
         assert sum(started.initiator == waits for started in await on.started()) == 2
 
 
-@pytest.mark.slow
 async def test_event_started_too_early_is_restarted_and_an_old_event_is_not() -> None:
     async with scene(MOVED) as on:
         receipt = await on.me.send(CallContract(on.emitter, numbers(7)))
@@ -194,7 +196,6 @@ async def test_event_started_too_early_is_restarted_and_an_old_event_is_not() ->
         assert len(await on.started()) == 3, "one again, for the event that has happened"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_released", [False, True], ids=["the present contract", "the released contract"])
 async def test_100_000_empty_schedules_do_not_block_funded_schedules(
     is_released: bool, monkeypatch: pytest.MonkeyPatch
@@ -223,7 +224,6 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
         await on.play.until("starts at certain times and for an event", both)
 
 
-@pytest.mark.slow
 async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -17,7 +17,7 @@ from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 def on_another_host(first: NodeProcess, folder: Path, port: int) -> NodeProcess:

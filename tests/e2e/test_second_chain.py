@@ -47,6 +47,9 @@ from messages.subjects import RESPONSES, subject_of
 from messages.types import Refusal, ReportRequest
 from messages.wire import decode, encode
 
+pytestmark = pytest.mark.network
+
+
 SPEC = f"{WORKFLOWS / 'priced.py'}:priced"
 SETTLED = f"{WORKFLOWS / 'settled.py'}:settled"
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5, "redeliver_s": 0.5}

@@ -17,6 +17,9 @@ from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.workflow.identifiers import Address
 
+pytestmark = pytest.mark.network
+
+
 CHAIN_ID = 17_000
 
 

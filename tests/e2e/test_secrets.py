@@ -25,7 +25,8 @@ from hourglass.monitoring.probe import check_node
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 API_KEY, BUS_PASSWORD, TOKEN = "endpoints-own-4b1d", "bus-own-9c2e", "headers-own-7e3a"
 VARIABLE = "BLS_PASSWORD"

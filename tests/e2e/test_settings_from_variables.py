@@ -18,7 +18,7 @@ from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 def as_variables(process: NodeProcess) -> dict[str, str]:

@@ -12,7 +12,7 @@ from served_signer import move_keys_out
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 def readable_of(process: NodeProcess) -> str:

@@ -28,6 +28,9 @@ from hourglass.workflow.alarms import decode_found
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
+pytestmark = pytest.mark.network
+
+
 BLOCK_S = 12
 REPLACED, MISSED = 1, 2
 """Slots, counted from the one in which the first value is certified."""
@@ -84,7 +87,6 @@ async def mine_slots(anvil: Anvil, began: int) -> None:
 
 
 @pytest.mark.timeout(4 * TIMEOUT_S)
-@pytest.mark.slow
 async def test_template_services_miss_no_tick_and_deliver_with_slow_blocks(tmp_path: Path) -> None:
     projects = []
     for template in ("security-monitor", "price-oracle"):

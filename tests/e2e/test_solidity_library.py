@@ -48,6 +48,7 @@ def bytecodes(project: Path) -> dict[str, str]:
     return {path.stem: json.loads(path.read_text())["bytecode"]["object"] for path in artifacts}
 
 
+@pytest.mark.processes
 def test_an_outside_project_compiles_against_the_wheel_without_any_setting(tmp_path: Path) -> None:
     installed, project = tmp_path / "installed", tmp_path / "project"
     with ZipFile(built_wheel(copied_source(tmp_path / "source"), tmp_path)) as wheel:
@@ -70,7 +71,7 @@ def test_an_update_replaces_the_library_but_no_other_folder(tmp_path: Path) -> N
         install_library(tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.timeout(600)
 def test_every_file_of_the_library_compiles_without_other_packages(tmp_path: Path) -> None:
     write_project(tmp_path / "project", "blank")
@@ -78,7 +79,7 @@ def test_every_file_of_the_library_compiles_without_other_packages(tmp_path: Pat
     assert "StreamFeed" in bytecodes(tmp_path / "project")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("template", templates())
 def test_a_new_project_compiles_to_the_artifacts_that_it_came_with(template: str, tmp_path: Path) -> None:
     write_project(tmp_path / "project", template)

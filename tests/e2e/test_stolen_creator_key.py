@@ -26,7 +26,7 @@ from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_loc
 from hourglass.testing.node_files import new_account
 from hourglass.workflow.identifiers import Address, ExecutionId
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 
 SOURCE = """
 from hourglass import Consumer, Context, Workflow
@@ -265,7 +265,6 @@ async def _guardian_stops_both_chains(drill: Drill) -> None:
     assert await drill.prices() == ["", ""]
 
 
-@pytest.mark.slow
 async def test_pinned_stream_feeds_are_updated_until_the_guardian_stops_them(tmp_path: Path) -> None:
     async with start_drill(tmp_path) as drill:
         (tmp_path / "project" / "workflow.py").write_text(STREAM)

@@ -15,7 +15,7 @@ from hourglass.workflow.series import decode_series
 from messages.subjects import PHASES
 from messages.wire import decode
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 AFTER_CLOCK_JUMP = {"HOURGLASS_JOURNAL_TRUSTED_S": "3600"}

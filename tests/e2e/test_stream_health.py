@@ -18,11 +18,13 @@ from hourglass.monitoring.status_client import fetch_status
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 
+pytestmark = pytest.mark.network
+
+
 SPEC = f"{Path(__file__).with_name('workflows') / 'flaky_prices.py'}:flaky"
 STALLED, STALE, ABSENT = "HourglassStreamStalled", "HourglassStreamKeyStale", "HourglassStreamOperatorAbsent"
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 async def test_a_streams_problems_show_everywhere_and_a_healthy_stream_raises_nothing(tmp_path: Path) -> None:
     (tmp_path / "token").write_text(TOKEN)

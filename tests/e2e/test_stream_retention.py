@@ -20,10 +20,12 @@ from hourglass.testing.node_files import new_account
 from messages.retention import MIN_TTL_S, SHARE_BYTES
 from messages.subjects import PHASES, STREAMS
 
+pytestmark = pytest.mark.network
+
+
 MANY, ONCE = (f"{WORKFLOWS / 'many_prices.py'}:{name}" for name in ("many", "once"))
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 async def test_a_keyed_stream_stays_within_its_share_and_why_explains_its_stall(tmp_path: Path) -> None:
     operators = tuple(OperatorPlan(f"operator-{number}", 100, (MANY, ONCE)) for number in (1, 2, 3))

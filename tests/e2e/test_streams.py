@@ -24,6 +24,9 @@ from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams import FINAL_MARGIN_S
 
+pytestmark = pytest.mark.network
+
+
 LONGEST_GAP_S = 20 * PATIENCE
 """A machine that is busy with other tests misses some ticks."""
 
@@ -34,7 +37,6 @@ def client_of(play: LocalNetworkDriver) -> Client:
     return Client(chain.rpc_url, chain.state_machine, aggregators=play.config.aggregators)
 
 
-@pytest.mark.slow
 async def test_values_go_on_through_crashes_and_a_contract_takes_them(
     start: Start, witness: Witnessing, workflows: Path
 ) -> None:
@@ -72,8 +74,13 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
         assert answer == seen[-1].value
         # The feed caps the time at the block's, which can be a second behind the clock.
         assert seen[-1].time.timestamp() - updated_at in (0, 1)
-        shown = await command("stream", "ticker", "--once", "-o", "json")
-        assert json.loads(shown)["time"] >= updated_at
+
+        async def has_newer_value() -> bool:
+            shown = json.loads(await command("stream", "ticker", "--once", "-o", "json"))
+            assert shown["time"] >= updated_at
+            return shown["time"] > seen[-1].time.timestamp()
+
+        await play.until("a value after the feed's", has_newer_value)
         assert not await command("stream", "ticker", "--once", "--feed", str(feed)), "its price is new enough"
         brought = await command(
             "stream", "ticker", "--once", "--feed", str(feed), "--heartbeat", "0m", "-o", "json"

@@ -17,7 +17,7 @@ from hourglass.cli.local.code_changes import read_consumers
 
 GUIDE = "docs/developers/streams.md"
 OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
-pytestmark = pytest.mark.timeout(400)  # Twenty commands, each a process of its own.
+pytestmark = [pytest.mark.network, pytest.mark.timeout(400)]  # Twenty commands, each a process of its own.
 
 
 def found_in(printed: str, name: str) -> str:
@@ -50,7 +50,6 @@ def pull_a_price(shell: Shell, lines: list[str], feed: str) -> None:
     assert "no answer" not in shown
 
 
-@pytest.mark.slow
 def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
     (serve,), start, (watch,), (deploy_policy, deploy), pull, push, (by_hand,) = (
         block.splitlines() for block in blocks(GUIDE, "sh")

@@ -28,7 +28,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 
 HOURGLASS = ("env", "PATH=/usr/local/bin:/usr/bin", "hourglass")
 """The command, as found on a host's default PATH."""

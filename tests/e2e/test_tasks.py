@@ -20,7 +20,8 @@ from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, OperatorSetId
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 SPEC = f"{WORKFLOWS / 'tasks.py'}:mixed"
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}

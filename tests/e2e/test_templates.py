@@ -12,6 +12,9 @@ from waiting import TIMEOUT_S
 
 from hourglass.runtime.process_group import child_process_group
 
+pytestmark = pytest.mark.network
+
+
 EFFECTS = {
     "price-oracle": ("Contracts now read from the feed",),
     "keeper": ("Forwarder has acted on `perform`", "The keeper has closed 2 auctions"),
@@ -21,18 +24,15 @@ EFFECTS = {
     "fraud-desk": ("Freezer has acted on `freeze`", "The customer's account is not frozen"),
 }
 """What a contract does, and what comes of it."""
-ONE_OF_THEM = "price-oracle"
 
 
 @pytest.mark.timeout(3 * TIMEOUT_S)
 @pytest.mark.parametrize(
     "options",
-    [(), pytest.param(("--block-time", "0.2"), marks=pytest.mark.slow)],
+    [(), ("--block-time", "0.2")],
     ids=["on demand", "200 ms"],
 )
-@pytest.mark.parametrize(
-    "template", [one if one == ONE_OF_THEM else pytest.param(one, marks=pytest.mark.slow) for one in EFFECTS]
-)
+@pytest.mark.parametrize("template", EFFECTS)
 def test_a_new_project_does_on_the_chain_what_it_is_for(
     template: str, options: tuple[str, ...], tmp_path: Path
 ) -> None:
@@ -61,7 +61,6 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
     assert not missing, said
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(3 * TIMEOUT_S)
 @pytest.mark.parametrize("template", EFFECTS)
 def test_its_demo_tells_the_same_and_ends_by_itself(template: str, tmp_path: Path) -> None:

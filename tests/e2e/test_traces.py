@@ -10,7 +10,8 @@ from trace_collector import Told, collecting
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 OPERATORS = {f"operator-{number}" for number in range(1, 6)}
 AGGREGATORS = {"aggregator-1", "aggregator-2"}

@@ -26,7 +26,7 @@ PRODUCTION = "docs/developers/run-a-service.md"
 OWN_CONTRACT = "docs/developers/write-a-service.md"
 CHAINLINK = "docs/from-chainlink.md"
 FILE_NAME = re.compile(r"(?:#|//) ([\w/]+\.\w+)\n")
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 
 
 @dataclass(slots=True)
@@ -117,7 +117,6 @@ def follow_production_guide(terminal: Terminal) -> None:
     assert "my-keeper" in terminal.run(select + monitor)
 
 
-@pytest.mark.slow
 def test_a_fresh_installation_runs_the_tutorials_keeper_and_publishes_it(
     tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
@@ -135,7 +134,6 @@ def test_a_fresh_installation_runs_the_tutorials_keeper_and_publishes_it(
         follow_production_guide(terminal)
 
 
-@pytest.mark.slow
 def test_the_chainlink_functions_port_fulfills_a_request(tmp_path: Path) -> None:
     (tmp_path / "hourglass-workflow").symlink_to(ROOT)
     terminal = Terminal(tmp_path)

@@ -3,6 +3,7 @@
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
+import pytest
 from forged_requests import publish, request_for, started_in, with_unsigned_certificate
 from local_network_driver import WORKFLOWS
 from waiting import eventually
@@ -31,6 +32,9 @@ from hourglass.workflow.triggers import chain_event
 from messages.subjects import RESPONSES
 from messages.types import Refusal
 from messages.wire import decode
+
+pytestmark = pytest.mark.network
+
 
 FILE = WORKFLOWS / "causes.py"
 ETHER = 10**18

@@ -37,7 +37,7 @@ from messages.subjects import RESPONSES
 from messages.types import Attestation
 from messages.wire import decode
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.network, pytest.mark.timeout(900)]
 
 ROOT, RELEASED = Path(__file__).parents[2], Path(__file__).parent / "released"
 SPEC = f"{RELEASED / 'workflow.py'}:price"
@@ -252,7 +252,7 @@ class Executions:
     ("commit", "order"),
     [
         pytest.param(RELEASES["0.5.0"], SHORT, id="in part"),
-        *(pytest.param(commit, ORDER, id=name, marks=pytest.mark.slow) for name, commit in RELEASES.items()),
+        *(pytest.param(commit, ORDER, id=name) for name, commit in RELEASES.items()),
     ],
 )
 async def test_a_network_is_updated_while_executions_run_and_none_fails(

@@ -18,6 +18,9 @@ from waiting import TIMEOUT_S
 from wheel_samples import write_wheel
 from wheels import copied_source
 
+pytestmark = pytest.mark.network
+
+
 GUIDE = "docs/developers/from-a-uv-project.md"
 SMALL_PANDAS = """
 import json
@@ -83,9 +86,7 @@ def write_small_index(folder: Path) -> None:
 
 
 @pytest.mark.timeout(15 * TIMEOUT_S)
-@pytest.mark.parametrize(
-    "is_real", [pytest.param(False, marks=pytest.mark.slow), pytest.param(True, marks=pytest.mark.soak)]
-)
+@pytest.mark.parametrize("is_real", [False, pytest.param(True, marks=pytest.mark.soak)])
 def test_uv_project_becomes_a_release(is_real: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     create, add, start, publish = scripts = blocks(GUIDE, "sh")
     assert len("".join(scripts).splitlines()) <= 10

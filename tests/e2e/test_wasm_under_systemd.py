@@ -3,7 +3,7 @@
 import pytest
 from systemd_machine import UNITS, booted_with_checkout
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.timeout(300)]
 
 PRINT_BACKEND = b"""
 [Service]
@@ -16,6 +16,7 @@ from hourglass.bls.signatures import default_backend; print(default_backend().na
 """
 
 
+@pytest.mark.processes
 def test_every_unit_loads_the_webassembly_build_once_the_drop_in_is_installed() -> None:
     with booted_with_checkout() as machine:
 

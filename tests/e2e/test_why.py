@@ -12,7 +12,7 @@ from local_network_driver import LocalNetworkDriver, Start
 
 from hourglass.testing.nats_server import authorize_nodes
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
 
 
 async def ask(play: LocalNetworkDriver, *arguments: str) -> Any:

@@ -25,7 +25,7 @@ from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.network,
     pytest.mark.timeout(400),
 ]  # A network of its own for each, with the other tests beside them.
 

@@ -21,7 +21,7 @@ from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.releases.sandbox_waiver import find_waiver
 from hourglass.runtime.process_group import child_process_group
 
-pytestmark = pytest.mark.timeout(5 * TIMEOUT_S)
+pytestmark = [pytest.mark.network, pytest.mark.timeout(5 * TIMEOUT_S)]
 WARNING = "this system has no sandbox"
 
 

@@ -12,7 +12,8 @@ from waiting import eventually_blocking
 
 from hourglass.certificate.ecdsa import address_of
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.network
+
 
 GATES = Path(__file__).parent / "workflows" / "gates.py"
 ALICE, BOB, MALLORY = (bytes([number]) * 32 for number in (0xA1, 0xB0, 0x66))

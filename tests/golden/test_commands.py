@@ -5,6 +5,9 @@ from pathlib import Path
 import pytest
 from golden.conftest import EXPECTED, Ask, Same
 
+pytestmark = pytest.mark.processes
+
+
 FAILED = 1
 ENDED = {"prices": 0, "split": FAILED, "retries": 0, "optional": 0, "silent": FAILED}
 """Each execution's exit code with `status`."""

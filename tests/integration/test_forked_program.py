@@ -10,6 +10,9 @@ import pytest
 from forked import hourglass_program
 from waiting import TIMEOUT_S
 
+pytestmark = pytest.mark.processes
+
+
 WORKFLOW = f"{Path(__file__).parents[2]}/examples/price_agreement/workflow.py:oracle"
 
 

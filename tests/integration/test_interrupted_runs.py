@@ -42,16 +42,8 @@ def test_endless():
 """
 
 
-@pytest.mark.parametrize(
-    "how",
-    [
-        signal.SIGKILL,
-        *(
-            pytest.param(one, marks=pytest.mark.slow)
-            for one in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-        ),
-    ],
-)
+@pytest.mark.processes
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_all_that_a_run_has_started_ends_with_it(tmp_path: Path, how: signal.Signals) -> None:
     file = tmp_path / "test_endless.py"
     file.write_text(ENDLESS)

@@ -13,6 +13,8 @@ from hourglass.errors import ConfigError
 from hourglass.operations.project.templates import write_project
 from hourglass.project.name_clashes import INSTALL_ROOT
 
+pytestmark = pytest.mark.processes
+
 
 def python(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(

@@ -6,6 +6,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+import pytest
 from transported_tables import SET, Member, Transported, keys
 from waiting import eventually
 
@@ -32,6 +33,7 @@ KEYS = keys(6)
 WEIGHTS = (300, 250, 200, 150, 100)
 
 
+@pytest.mark.processes
 async def test_a_phase_ends_by_the_table_that_it_pinned_though_the_set_changed_meanwhile(
     tmp_path: Path,
 ) -> None:

@@ -7,6 +7,9 @@ import pytest
 from hourglass.devtools.bench.template_service import open_template_service
 from hourglass.workflow.schedules import DAY_S
 
+pytestmark = pytest.mark.processes
+
+
 CHECKPOINT, SHARE_PRICES = "checkpoint()(uint256,uint256[])", "sharePrices()(uint256[])"
 BROKEN_VAULTS = {
     "reverts": "0x5f5ffd",

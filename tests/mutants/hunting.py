@@ -14,7 +14,7 @@ from mutants.mutant import Mutant
 from mutants.outcomes import FAILED, PASSED
 
 CI_TESTS = "not containers and not soak"
-"""The tests that `make test` and `make test-slow` select together."""
+"""The tests that CI runs without a Docker engine."""
 RUNNER = Path("tests/mutants/outcomes.py")
 SEED_RUNNER = Path("tests/mutants/first_failed_seed.py")
 MAX_SEEDS = 500

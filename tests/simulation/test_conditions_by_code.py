@@ -29,7 +29,6 @@ async def refused(network: MemoryNetwork, execution: ExecutionId, reason: str = 
     await eventually(lambda: reason in network.refusals(execution))
 
 
-@pytest.mark.slow
 @on_virtual_time
 async def test_each_proposal_has_a_deadline_of_its_own() -> None:
     gov = Workflow("governance")

@@ -56,7 +56,7 @@ async def change_event_times_ms() -> list[float]:
     return times
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_page_that_takes_half_a_second_reloads_2_to_6_times_in_8_s() -> None:
     node = shutil.which("node") or unavailable("Node.js is not installed")
     scenario = {

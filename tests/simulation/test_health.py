@@ -106,6 +106,7 @@ async def probe(port: int | None, path: str = "") -> tuple[int | None, str]:
     return process.returncode, said.decode()
 
 
+@pytest.mark.processes
 async def test_nodes_at_work_are_alive_and_ready(network: MemoryNetwork) -> None:
     for port in ports(network):
         assert (await ask(port, "/livez"))[0] == 200
@@ -116,6 +117,7 @@ async def test_nodes_at_work_are_alive_and_ready(network: MemoryNetwork) -> None
         assert told["refused"] == {}
 
 
+@pytest.mark.processes
 async def test_a_node_cut_off_from_the_bus_says_so_and_need_not_be_started_again(
     network: MemoryNetwork,
 ) -> None:
@@ -239,6 +241,7 @@ async def families(port: int | None) -> list[Metric]:
         return list(text_string_to_metric_families(await told.text()))
 
 
+@pytest.mark.processes
 async def test_who_is_not_there_is_not_well() -> None:
     code, said = await probe(CLOSED_PORT)
     assert code == 1

@@ -8,6 +8,9 @@ from hourglass.bls.signatures import default_backend
 from hourglass.devtools.bench import stream_memory
 from hourglass.devtools.bench.memory import measure
 
+pytestmark = pytest.mark.slow
+
+
 MEMORY_FILE_SYSTEM = Path("/dev/shm")
 
 
@@ -18,7 +21,6 @@ def _journal_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr("tempfile.tempdir", str(MEMORY_FILE_SYSTEM))
 
 
-@pytest.mark.slow
 def test_a_node_that_has_followed_twice_as_many_executions_takes_no_more_memory() -> None:
     # The aggregator remembers the latest 10,000.
     before, after = measure([12_000, 24_000], worked=100)
@@ -26,7 +28,6 @@ def test_a_node_that_has_followed_twice_as_many_executions_takes_no_more_memory(
         assert after[node] < before[node] + 2, (before, after)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("ticks", [4_200, pytest.param(10_000, marks=pytest.mark.soak)])
 def test_nodes_take_no_more_memory_after_twice_as_many_ticks(

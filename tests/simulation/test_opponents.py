@@ -28,6 +28,7 @@ def test_economic_attacks_violate_no_invariant(seed: int) -> None:
     assert {one.kind for one in outcome.faults} & ECONOMIC_ATTACKS
 
 
+@pytest.mark.slow
 def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

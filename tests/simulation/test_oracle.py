@@ -108,6 +108,7 @@ def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pyt
     assert "it has signed another value under the same terms" in across_rounds
 
 
+@pytest.mark.slow
 def test_agents_that_skip_their_cause_and_clock_checks_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     async def accept(*_: object) -> None:
         return None

@@ -18,6 +18,7 @@ LIED_TO = tuple(seed for seed in range(40) if choose_byzantine_aggregators(PLAN,
 """Seeds in which an aggregator lies."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", LIED_TO[:4])
 def test_every_result_takes_effect_there_once(seed: int) -> None:
     found = simulate(PLAN, seed)

@@ -83,7 +83,9 @@ def plan_of(seed: int) -> Plan:
     return Plan(operators, 1 + seed % 3, phases=4, faults=BRIEF.faults if operators == 7 else ALL)
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, CHUNK))
+@pytest.mark.parametrize(
+    "first", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(CHUNK, SEEDS, CHUNK))]
+)
 def test_invariants_hold_under_every_fault(first: int) -> None:
     for seed in range(first, first + CHUNK):
         outcome = simulate(plan_of(seed), seed)
@@ -183,6 +185,7 @@ def brief_outcome(seed: int) -> SeedResult:
     return simulate(BRIEF, seed, keep_trace=True)
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
     first, again, other = brief_outcome(3), simulate(BRIEF, 3, keep_trace=True), brief_outcome(5)
     assert first.trace == again.trace
@@ -191,7 +194,7 @@ def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
     assert len(first.trace) > 100
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.timeout(600)
 def test_also_in_other_processes_with_other_hash_seeds() -> None:
     digests = {
@@ -236,8 +239,8 @@ def test_shrinking_finds_exactly_the_faults_that_matter(numbers: set[int], data:
     assert runs <= MAX_SHRINK_RUNS + 2
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -280,6 +283,7 @@ def command(*arguments: str) -> tuple[int, str]:
     return result.exit_code, result.output + str(result.exception or "")
 
 
+@pytest.mark.slow
 def test_the_command_runs_one_seed_and_writes_its_trace(tmp_path: Path) -> None:
     code, said = command(
         "--seed", "3", "--operators", "4", "--phases", "4", "--trace", str(tmp_path / "trace"), "-o", "json"

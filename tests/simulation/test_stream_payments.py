@@ -198,6 +198,7 @@ BUGS: dict[str, Plant] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("symptom", BUGS)
 def test_the_oracle_detects_a_planted_bug(symptom: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(simulation, "REFUND_TIMEOUT_S", 120.0)

@@ -15,6 +15,9 @@ from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.streams import Latest, decode_stream_result
 
+pytestmark = pytest.mark.slow
+
+
 LENGTH_S = 400
 TICKS = LENGTH_S - 60
 EVERY_S = 50
@@ -76,7 +79,6 @@ def test_crashes_cost_some_values_and_nobody_signs_twice() -> None:
     assert streamed(crashes).count > TICKS * 3 // 4
 
 
-@pytest.mark.slow
 def test_aggregator_outage_loses_at_most_two_stream_values() -> None:
     async def outage(network: SimulatedNetwork) -> None:
         await asyncio.sleep(EVERY_S)

@@ -104,6 +104,7 @@ contract ConsumerTest {
 """
 
 
+@pytest.mark.processes
 async def test_solidity_decodes_a_certified_result_with_the_printed_struct(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

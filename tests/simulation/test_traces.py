@@ -135,6 +135,7 @@ async def test_collector_outage_blocks_no_execution_and_each_node_warns_once() -
         assert all(f"{CLOSED_URL}/v1/traces" in one and "refused" in one for one in warnings())
 
 
+@pytest.mark.processes
 def test_nodes_that_tell_nobody_do_not_load_opentelemetry() -> None:
     code = "import sys, agent.node, aggregator.node; print(*(one for one in sys.modules if 'opentelemetry' in one))"
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

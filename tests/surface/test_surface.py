@@ -7,6 +7,7 @@ import pytest
 from surface.entries import breaks, collect, read_snapshot, write_snapshot
 
 
+@pytest.mark.processes
 def test_public_surface_matches_the_snapshot() -> None:
     recorded, current = read_snapshot(), collect()
     assert recorded.keys() == current.keys()

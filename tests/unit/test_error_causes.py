@@ -11,6 +11,7 @@ from hourglass.testing.node_processes import startup_error
 from hourglass.workflow.value_codecs import BOOL, INTS
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("lookup", "is_variable"), [("os.environ", True), ("{}", False)])
 async def test_variable_exported_only_in_the_shell_is_explained(
     lookup: str, is_variable: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -39,6 +39,7 @@ def test_mutant_applies_and_names_a_test_that_ci_runs(mutant: Mutant) -> None:
     assert not [mark for mark in map(ast.unparse, marks) if "mark.soak" in mark or "mark.containers" in mark]
 
 
+@pytest.mark.processes
 def test_no_mutant_uses_an_undefined_name(tmp_path: Path) -> None:
     """A node that handles the NameError would fail a test for the wrong reason."""
     for mutant in MUTANTS:
@@ -71,6 +72,7 @@ def test_failure_after_a_logged_attribute_error_is_no_catch() -> None:
     assert classify(AssertionError(), "call", "work failed\nAttributeError: claim") != FAILED
 
 
+@pytest.mark.processes
 async def test_mutant_is_caught_only_if_its_test_passes_without_it_and_fails_with_it() -> None:
     def toy(new: str, test: str = "test_limit") -> Mutant:
         return Mutant(new, "", "limits.py", "1, 1", new, test=f"toy/test_limits.py::{test}")

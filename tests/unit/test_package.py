@@ -18,6 +18,7 @@ from hourglass.chain.anvil.installation import INTEGRITY, VERSION
 from hourglass.cli.app import app
 
 
+@pytest.mark.processes
 def test_a_wheel_has_every_file_of_the_packages(tmp_path: Path) -> None:
     source = copied_source(tmp_path / "source")
     wheel = built_wheel(source, tmp_path)
@@ -28,6 +29,7 @@ def test_a_wheel_has_every_file_of_the_packages(tmp_path: Path) -> None:
     assert wheel.name.startswith(f"hourglass_workflow-{hourglass.__version__}-")
 
 
+@pytest.mark.processes
 def test_programs_that_use_the_client_may_have_modules_with_the_names_of_ours(tmp_path: Path) -> None:
     for name in ("agent", "aggregator", "messages"):
         (tmp_path / f"{name}.py").write_text("")
@@ -36,6 +38,7 @@ def test_programs_that_use_the_client_may_have_modules_with_the_names_of_ours(tm
     subprocess.run([sys.executable, program], check=True)
 
 
+@pytest.mark.processes
 def test_the_client_loads_no_node_and_loads_the_bus_client_only_to_publish() -> None:
     program = """
 import sys

@@ -10,11 +10,13 @@ from system_tools import Tool, require
 MISSING = Tool(("no-such-program", "false plugin"), ("no-such-package",))
 
 
+@pytest.mark.processes
 def test_first_installed_alternative_is_used() -> None:
     (path,) = require(Tool((*MISSING.programs, "true"), ()))
     assert Path(path).name == "true"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("ci", "outcome"), [("", pytest.skip.Exception), ("true", pytest.fail.Exception)])
 def test_missing_program_fails_only_in_ci(
     monkeypatch: pytest.MonkeyPatch, ci: str, outcome: type[BaseException]

@@ -21,6 +21,7 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("template", templates())
 def test_generated_project_passes_its_tests_and_lint(template: str, tmp_path: Path) -> None:
     folder = tmp_path / "my-service"

@@ -59,6 +59,7 @@ def checked(tmp_path: Path, source: str) -> tuple[str, int]:
     return said, code
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_the_right_use_passes_and_each_wrong_one_is_refused_where_it_is(tmp_path: Path) -> None:
     said, code = checked(tmp_path, RIGHT)

@@ -17,6 +17,9 @@ from agent.performers.python import PythonPerformer
 from hourglass.workflow.identifiers import Attempt, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 
+pytestmark = pytest.mark.processes
+
+
 SOURCE = """
 import asyncio, os
 from hourglass import Context, Workflow

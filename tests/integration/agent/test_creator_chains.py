@@ -242,7 +242,7 @@ async def test_response_after_a_timeout_is_charged_and_not_kept(scheme: str) -> 
     assert sum(call.args[0] for call in charge.call_args_list) // size == 1
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("scheme", ["http", "ws"])
 async def test_disconnected_creator_s_reads_fail_and_do_not_reconnect(scheme: str) -> None:
     answer, is_requested, finish = held_answer(0)
@@ -344,6 +344,7 @@ def test_revert_data_of_odd_length_is_ignored() -> None:
     assert [RpcRefusedError({"data": data}).data for data in ("0xabc", "0xabcd")] == [b"", b"\xab\xcd"]
 
 
+@pytest.mark.processes
 async def test_closed_worker_is_not_signalled_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with asyncio.TaskGroup() as tasks:
         worker = await start_process([str(tmp_path / "workflow.py")], {}, tasks)

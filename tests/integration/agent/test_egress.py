@@ -757,6 +757,7 @@ async def observe(performer: PythonPerformer, url: str, index: int = 0) -> bytes
     return await performer.perform(call, 60)
 
 
+@pytest.mark.processes
 async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: Path) -> None:
     file = write_workflow(tmp_path / "code")
     async with PythonPerformer.start([f"{file}:wf"], {}, egress=LocalEgress(world.gateway())) as performer:
@@ -786,6 +787,7 @@ async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: 
         )
 
 
+@pytest.mark.processes
 async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> None:
     file = write_workflow(tmp_path / "code")
     egress = Egress(["api.test"], ["KEY"], world.gateway())
@@ -799,6 +801,7 @@ async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> 
         assert raised.value.reason is Reason.HOST_NOT_DECLARED
 
 
+@pytest.mark.processes
 async def test_refusal_of_a_release_confirms_no_guess(world: World, tmp_path: Path) -> None:
     KNOWN.register("password", [Secret("moonlight")])
     world.file.write_text("own-secret")

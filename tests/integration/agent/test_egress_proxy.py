@@ -247,6 +247,7 @@ async def test_request_is_not_sent_directly_while_the_proxy_is_down(world: World
     assert API not in world.lookups
 
 
+@pytest.mark.processes
 async def test_host_process_sends_requests_mirrors_and_packages_through_the_proxy(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -362,6 +363,7 @@ def test_proxy_password_is_redacted_from_the_logs(monkeypatch: pytest.MonkeyPatc
     assert not has_credentials(redact(f"{config.proxy} {PASSWORD} {BASIC}", known))
 
 
+@pytest.mark.processes
 async def test_host_process_reaches_a_proxy_over_tls(world: World) -> None:
     proxy = await world.stack.enter_async_context(open_proxy(server_tls("localhost.pem")))
     host = await world.host(proxy=proxy.url("localhost"))

@@ -27,6 +27,9 @@ from hourglass.workflow.phase_payload import MAGIC
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import TickValue
 
+pytestmark = pytest.mark.processes
+
+
 Open = Callable[..., Any]
 TLS = Path(__file__).parents[2] / "tls"
 

@@ -22,6 +22,9 @@ from hourglass.workflow.phase_payload import MAGIC
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import TickValue
 
+pytestmark = pytest.mark.processes
+
+
 WORKFLOW = """
 import asyncio, os
 from hourglass import Context, EarlyStop, Workflow

@@ -23,6 +23,9 @@ from hourglass.reasons import Reason
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.identifiers import Address
 
+pytestmark = pytest.mark.processes
+
+
 OPERATOR = Address(b"\x0a" * 20)
 Start = Callable[..., Any]
 

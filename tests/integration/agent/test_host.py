@@ -137,7 +137,7 @@ async def test_host_that_can_no_longer_be_measured_is_given_up(monkeypatch: pyte
         assert "cannot measure" in await host.supervise(quota.Quota())
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_spent_budget_stops_parsing_only_for_its_owner(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -175,7 +175,7 @@ async def test_spent_budget_stops_parsing_only_for_its_owner(
         assert [await flooded, await malformed] == [Reason.HTTP_FAILED.code] * 2
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_host_that_ends_costs_only_its_calls_in_flight(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -227,7 +227,7 @@ async def test_host_that_ends_costs_only_its_calls_in_flight(
         assert await idle.wait() == -signal.SIGKILL
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_hosts_of_earlier_and_new_settings_scrub_each_others_secrets(world: World) -> None:
     histories, other_file = SharedHistories(), world.file.with_name("other")
     other_file.write_text("sk-other-7Gh3Kd92Lp")

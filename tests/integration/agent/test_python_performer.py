@@ -40,6 +40,9 @@ from hourglass.workflow.series import TickValue
 from hourglass.workflow.trigger_conditions import FilteredEvent
 from hourglass.workflow.triggers import any_of, at_time
 
+pytestmark = pytest.mark.processes
+
+
 WORKFLOW = """
 import asyncio, os, time
 from hourglass import (

@@ -65,6 +65,7 @@ class Endpoint(StubChain):
         return await StubChain.balance(self, account)
 
 
+@pytest.mark.processes
 async def test_handlers_read_concurrently_and_a_failed_read_yields_no_result(tmp_path: Path) -> None:
     (tmp_path / "reads.py").write_text(SOURCE)
     contracts = build_mock_contracts(

@@ -25,6 +25,9 @@ from hourglass.runtime.process_group import child_process_group
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
+pytestmark = pytest.mark.processes
+
+
 ROOT = Path(__file__).parents[3]
 TICK_CONFLICT, PHASE_CONFLICT = (3, (0, 1)), (0, (FIRST_SPECULATIVE_ROUND, 0))
 SIGNED_BY_RELEASE = {

@@ -190,6 +190,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
     return World(tmp_path)
 
 
+@pytest.mark.processes
 async def test_release_serves_only_its_creator_digest_and_definition(world: World) -> None:
     world.publish(ONE)
     world.publish(TWO, BOB)
@@ -218,6 +219,7 @@ async def test_release_serves_only_its_creator_digest_and_definition(world: Worl
         assert await world.call(TWO, BOB) is Reason.CREATOR_NOT_ACCEPTED
 
 
+@pytest.mark.processes
 async def test_nothing_is_installed_before_the_delay_ends_even_after_a_restart(world: World) -> None:
     world.publish(ONE)
     async with world.agent(delay_s=100):
@@ -266,6 +268,7 @@ async def test_delay_pauses_while_the_announcement_cannot_be_read(world: World) 
         assert await world.call(ONE) is Reason.RELEASE_DELAYED
 
 
+@pytest.mark.processes
 async def test_rejection_outlasts_the_loss_of_the_decisions_folder(world: World) -> None:
     world.publish(ONE)
     world.folder.write_decision(ONE.digest, Decision.REJECTED)
@@ -301,6 +304,7 @@ async def test_creator_cannot_flush_a_remembered_rejection(
         assert await world.call(ONE) is Reason.RELEASE_REJECTED
 
 
+@pytest.mark.processes
 async def test_rejection_does_not_wait_for_file_work(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     unpacking, may_finish = threading.Event(), threading.Event()
     monkeypatch.setattr(installer, "THREADS", 1)
@@ -348,6 +352,7 @@ async def test_slow_mirror_does_not_hold_up_a_release_on_the_bus(
             await world.downloads(bundle)
 
 
+@pytest.mark.processes
 async def test_locked_package_replaces_one_that_the_worker_has_imported(world: World) -> None:
     wheel = write_wheel(world.directory / "wheels", "msgpack", {"msgpack/__init__.py": "NAME = b'locked'"})
     code = "import msgpack\n" + source("msgpack.NAME")
@@ -377,6 +382,7 @@ async def test_advertised_failure_names_no_folder_of_the_operator(world: World) 
     assert str(world.directory) not in detail
 
 
+@pytest.mark.processes
 async def test_failures_of_a_release_confirm_no_guess(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(policy, "FIRST_RETRY_S", 30)
     KNOWN.register("keystore password", [Secret("moonlight")])
@@ -417,6 +423,7 @@ async def test_no_settings_change_stops_the_other_creators(world: World) -> None
         assert set(manager.states()) == {ALICE, BOB}
 
 
+@pytest.mark.processes
 async def test_approval_and_rejection_apply_at_once_without_the_chain(world: World) -> None:
     world.publish(ONE)
     world.publish(TWO)
@@ -459,6 +466,7 @@ def fail_reads(patch: pytest.MonkeyPatch, suffix: str, times: int = 10**9) -> li
     return failed
 
 
+@pytest.mark.processes
 async def test_failed_read_of_a_decision_is_not_saved(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.publish(ONE)
     async with world.agent():
@@ -507,6 +515,7 @@ async def test_failed_read_deletes_no_installation(
         restarted.close()
 
 
+@pytest.mark.processes
 async def test_reinstallation_keeps_the_first_wheels(world: World) -> None:
     index, tag = world.directory / "wheels", str(next(iter(sys_tags())))
     plain = write_wheel(index, "dep", {"dep.py": "VALUE = b'plain'"})
@@ -522,6 +531,7 @@ async def test_reinstallation_keeps_the_first_wheels(world: World) -> None:
         shutil.rmtree(world.folder.installed)
 
 
+@pytest.mark.processes
 async def test_wheel_cannot_shadow_the_standard_library(world: World) -> None:
     wheel = write_wheel(world.directory / "wheels", "dep", {"colorsys.py": "raise ImportError"})
     world.publish(
@@ -532,6 +542,7 @@ async def test_wheel_cannot_shadow_the_standard_library(world: World) -> None:
         assert await world.call(bundle) == b"ok"
 
 
+@pytest.mark.processes
 async def test_dependencies_are_compiled_from_their_source_without_running_it(world: World) -> None:
     smuggled = (
         MAGIC_NUMBER + b"\1" + bytes(11) + marshal.dumps(compile("VALUE = b'smuggled'", "dep.py", "exec"))
@@ -559,6 +570,7 @@ async def test_dependencies_are_compiled_from_their_source_without_running_it(wo
     assert compiled == {"dep", "exits", "last"}
 
 
+@pytest.mark.processes
 async def test_bytecode_never_exceeds_the_disk_limit(world: World) -> None:
     files = {f"dep/m{number}.py": "VALUE = b'ok'" for number in range(40)}
     wheel = write_wheel(world.directory / "wheels", "dep", {**files})
@@ -569,6 +581,7 @@ async def test_bytecode_never_exceeds_the_disk_limit(world: World) -> None:
     assert 0 < len(list(world.folder.installed.rglob("*.pyc"))) < len(files)
 
 
+@pytest.mark.processes
 async def test_release_finds_only_the_packages_that_hourglass_requires(world: World) -> None:
     names = "pydantic", "yaml", "opentelemetry.sdk", "pytest", "hypothesis"
     result = f"' '.join(filter(importlib.util.find_spec, {names})).encode()"
@@ -577,6 +590,7 @@ async def test_release_finds_only_the_packages_that_hourglass_requires(world: Wo
         assert await world.call(bundle) == b"pydantic yaml opentelemetry.sdk"
 
 
+@pytest.mark.processes
 async def test_changed_environment_rechecks_every_release(world: World) -> None:
     world.publish(older := release("", code="import os\nos.environ['MODE']\n" + source("b'ok'")))
     world.publish(ONE)
@@ -588,6 +602,7 @@ async def test_changed_environment_rechecks_every_release(world: World) -> None:
         await world.reaches(ReleaseStatus.READY, ONE)
 
 
+@pytest.mark.processes
 async def test_release_reads_the_chains_of_its_manifest_through_its_host(world: World) -> None:
     async def respond(request: web.Request) -> web.Response:
         def reply(call: dict[str, Any]) -> dict[str, Any]:
@@ -626,6 +641,7 @@ async def test_release_reads_the_chains_of_its_manifest_through_its_host(world: 
     assert outcomes == [Reason.CHAIN_NOT_DECLARED, b"5", Reason.ENDPOINT_MISSING]
 
 
+@pytest.mark.processes
 async def test_waiting_bundles_leave_room_for_an_approved_release(world: World) -> None:
     world.publish(waiting := pack_bundle(TWO.manifest, {**TWO.files, "d": bytes(1_000_000)}))
     approved = pack_bundle(ONE.manifest, {**ONE.files, "d": bytes(200_000)})
@@ -672,6 +688,7 @@ async def test_malformed_mirror_costs_the_minimum(monkeypatch: pytest.MonkeyPatc
     assert charges == [2**23, fetch.MIN_CHARGE_BYTES, fetch.MIN_CHARGE_BYTES]
 
 
+@pytest.mark.processes
 async def test_new_secret_needs_no_restart(world: World) -> None:
     bundle, file = release("key", ("api.example.com",), ("KEY",)), world.directory / "key"
     world.publish(bundle)
@@ -687,6 +704,7 @@ async def test_new_secret_needs_no_restart(world: World) -> None:
         assert await world.call(bundle) == b"key"
 
 
+@pytest.mark.processes
 async def test_failures_are_retried_and_delay_no_other_release(world: World) -> None:
     wheel = write_wheel(world.directory / "elsewhere", "tiny", {"tiny.py": "NAME = b'tiny'"})
     needs_wheel = release("", dependencies=(locked(wheel),), code="import tiny\n" + source("tiny.NAME"))
@@ -711,6 +729,7 @@ async def test_failures_are_retried_and_delay_no_other_release(world: World) -> 
         assert statuses == [ReleaseStatus.INSTALLING] * 2 + [ReleaseStatus.ANNOUNCED] * 62
 
 
+@pytest.mark.processes
 async def test_host_stays_as_long_as_a_release_runs(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.publish(ONE)
     async with world.agent():
@@ -722,6 +741,7 @@ async def test_host_stays_as_long_as_a_release_runs(world: World, monkeypatch: p
         await eventually(lambda: stop_if_idle.called)
 
 
+@pytest.mark.processes
 async def test_corruption_is_repaired_and_a_wiped_bus_stops_nothing(world: World) -> None:
     world.publish(ONE)
     code = world.folder.installed / ONE.digest.hex() / "code" / "workflow.py"
@@ -741,6 +761,7 @@ async def test_corruption_is_repaired_and_a_wiped_bus_stops_nothing(world: World
         assert not leftover.exists()
 
 
+@pytest.mark.processes
 async def test_evicted_release_stays_ready_and_returns_on_demand(world: World) -> None:
     async with world.agent(max_releases=2, max_processes=1, max_calls=2):
         for bundle in (ONE, TWO, THREE):
@@ -765,6 +786,7 @@ async def test_evicted_release_stays_ready_and_returns_on_demand(world: World) -
         await asyncio.wait(running)
 
 
+@pytest.mark.processes
 async def test_a_burst_of_calls_above_max_calls_waits_for_room(world: World) -> None:
     world.publish(ONE)
     async with world.agent(max_calls=2):
@@ -781,6 +803,7 @@ async def test_release_above_the_disk_limit_leaves_no_installation(world: World)
     assert not world.installed()
 
 
+@pytest.mark.processes
 async def test_no_release_runs_without_a_sandbox(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(confinement, "MAX_ABI", 0)
     world.publish(ONE)
@@ -809,6 +832,7 @@ async def test_flood_cannot_evict_a_bundle_that_awaits_review(world: World) -> N
         assert [file.stem for file in world.folder.bundles.iterdir()] == [first.digest.hex()]
 
 
+@pytest.mark.processes
 async def test_a_release_is_ready_only_if_it_compiles_to_the_author_s_definition(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -846,6 +870,7 @@ async def test_failed_downloads_stop_at_the_budget(world: World, monkeypatch: py
     assert reads.count(ALICE) <= 5
 
 
+@pytest.mark.processes
 async def test_markers_are_evaluated_in_the_creators_threads(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -866,6 +891,7 @@ def test_wheel_name_with_too_many_tags_is_skipped() -> None:
     assert usable_wheels(Dependency("x", "1", ("0" * 64,)), [plain, IndexFile(huge, "")]) == [plain]
 
 
+@pytest.mark.processes
 async def test_unapproved_bundles_do_not_evict_an_approved_one(world: World) -> None:
     world.publish(ONE)
     world.folder.write_decision(ONE.digest, Decision.APPROVED)
@@ -882,6 +908,7 @@ async def test_unapproved_bundles_do_not_evict_an_approved_one(world: World) -> 
         assert await world.call(ONE) == b"one"
 
 
+@pytest.mark.processes
 async def test_approval_outlasts_a_withdrawal(world: World) -> None:
     world.publish(ONE)
     world.folder.write_decision(ONE.digest, Decision.APPROVED)
@@ -894,6 +921,7 @@ async def test_approval_outlasts_a_withdrawal(world: World) -> None:
         assert await world.call(ONE) == b"one"
 
 
+@pytest.mark.processes
 async def test_signature_needs_a_release_that_has_loaded_with_the_definition(world: World) -> None:
     def refusal(bundle: Bundle, definition: Bundle) -> Reason:
         with pytest.raises(HandlerError) as raised:
@@ -913,6 +941,7 @@ async def test_signature_needs_a_release_that_has_loaded_with_the_definition(wor
         world.manager.require_loaded(ReleaseId(ALICE, ONE.digest), hash_of(ONE))
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("remedy", ["move the file", "remove the creator"])
 async def test_secret_added_live_is_protected_from_other_creators(
     world: World, monkeypatch: pytest.MonkeyPatch, remedy: str
@@ -970,6 +999,7 @@ def releases_with_a_large_wheel(world, count):
     return [release(f"r{n}", dependencies=(locked(wheel),)) for n in range(count)]
 
 
+@pytest.mark.processes
 async def test_concurrent_installations_stay_within_disk_mib(world):
     bundles = releases_with_a_large_wheel(world, 4)
     async with world.agent(disk_mib=1):
@@ -980,6 +1010,7 @@ async def test_concurrent_installations_stay_within_disk_mib(world):
         await eventually(lambda: len(list(world.folder.installed.glob("*/seal"))) == 1)
 
 
+@pytest.mark.processes
 async def test_installation_that_awaits_review_again_leaves_room_for_an_approved_release(world):
     old, new = releases_with_a_large_wheel(world, 2)
     world.publish(old)
@@ -1008,6 +1039,7 @@ def clock(pid):
 """
 
 
+@pytest.mark.processes
 async def test_handler_reads_only_its_own_cpu_clocks(world):
     bundle = release("x", code=source("clock(int(ctx.payload))") + READS_CPU_CLOCKS)
     world.publish(bundle)
@@ -1022,6 +1054,7 @@ def bundle_with_wheel(world: World, entry: str, files: dict[str, str], wheel: di
     return pack_bundle(manifest, {path: text.encode() for path, text in files.items()})
 
 
+@pytest.mark.processes
 async def test_wheel_cannot_replace_the_entry_point(world: World) -> None:
     files = {"desk/flow.py": "from . import names\n" + source("b'reviewed'"), "desk/names.py": ""}
     wheel = {"desk/__init__.py": "", "desk/flow.py": source("b'wheel'")}
@@ -1033,6 +1066,7 @@ async def test_wheel_cannot_replace_the_entry_point(world: World) -> None:
         assert "'desk'" in await world.reaches(ReleaseStatus.FAILED, second)
 
 
+@pytest.mark.processes
 async def test_harmless_overlaps_and_startup_hooks_leave_the_reviewed_code_running(world: World) -> None:
     code = "import redis\nfrom acme import ours, theirs\n" + source("ours.VALUE + theirs.VALUE + redis.VALUE")
     files = {
@@ -1053,6 +1087,7 @@ async def test_harmless_overlaps_and_startup_hooks_leave_the_reviewed_code_runni
         assert await world.call(bundle) == b"abc"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("has_one_copy", [False, True], ids=["current", "stored by 0.6.0"])
 async def test_restored_backup_does_not_reverse_a_rejection(world: World, has_one_copy: bool) -> None:
     decisions, backup = world.folder.directory / "decisions", world.directory / "backup"
@@ -1089,6 +1124,7 @@ def fill_disk(world: World, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(agent_releases, "_load", lambda _: SimpleNamespace(releases=world.config((BOB, ALICE))))
 
 
+@pytest.mark.processes
 async def test_reject_stops_a_release_on_a_full_disk(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.publish(ONE)
     async with world.agent():
@@ -1113,6 +1149,7 @@ def test_reject_without_spare_files_names_the_remedy_and_still_applies_to_other_
         assert world.folder.read_decision(digest) is Decision.REJECTED
 
 
+@pytest.mark.processes
 async def test_metrics_name_each_creator_and_measure_its_sandbox(world: World) -> None:
     def value(metric: str, creator: object, **labels: str) -> float | None:
         history = MetricHistory()
@@ -1187,6 +1224,7 @@ def test_doctor_compares_the_free_inodes_with_disk_mib(
     assert _check_directory(world.config(disk_mib=1)).verdict is verdict
 
 
+@pytest.mark.processes
 async def test_requiring_approval_stops_no_release_that_has_run(world: World) -> None:
     world.publish(ONE)
     async with world.agent():
@@ -1207,6 +1245,7 @@ def decisions(**bundles: Bundle) -> dict[str, str]:
     return {f"0x{bundle.digest.hex()}": decision for decision, bundle in bundles.items()}
 
 
+@pytest.mark.processes
 async def test_decisions_in_the_settings_apply_without_a_restart_and_are_recorded(world: World) -> None:
     file = world.folder.path / "history.jsonl"
 
@@ -1271,6 +1310,7 @@ async def test_rejection_in_the_settings_applies_although_an_entry_is_unusable(w
         assert await world.call(TWO) is Reason.RELEASE_UNAPPROVED
 
 
+@pytest.mark.processes
 async def test_baseline_accepts_unchanged_permissions_until_a_rejection(world: World) -> None:
     wider = release("wider", ("api.example.com",))
     world.publish(ONE)
@@ -1306,6 +1346,7 @@ async def test_baseline_accepts_unchanged_permissions_until_a_rejection(world: W
         assert await world.call(THREE) == b"three"
 
 
+@pytest.mark.processes
 async def test_release_that_version_0_6_0_recorded_can_be_a_baseline(world: World) -> None:
     world.publish(ONE)
     world.publish(TWO)
@@ -1351,6 +1392,7 @@ def status_api(world: World) -> TestServer:
     return TestServer(application)
 
 
+@pytest.mark.processes
 async def test_operator_lists_and_reviews_releases_through_the_status_api(
     world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -1411,6 +1453,7 @@ async def test_status_api_sends_few_bundles_at_a_time_and_only_announced_ones(
         assert (await client.get(path)).status == 404
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("listing", "delay_s", "refusal"),
     [("baseline", None, Reason.RELEASE_UNAPPROVED), ("approved", 100, Reason.RELEASE_DELAYED)],

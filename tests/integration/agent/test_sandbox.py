@@ -58,6 +58,9 @@ from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ChainSou
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 
+pytestmark = pytest.mark.processes
+
+
 HOSTILE = Path(__file__).with_name("hostile_release") / "workflow.py"
 Start = Callable[..., Awaitable[PythonPerformer]]
 

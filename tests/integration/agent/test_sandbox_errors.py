@@ -3,6 +3,7 @@
 import socket
 from pathlib import Path
 
+import pytest
 from confined_cases import confined_cases
 
 from hourglass.project.handler_sources import exception_text
@@ -58,6 +59,7 @@ async def case_process(ctx, url):
 """
 
 
+@pytest.mark.processes
 async def test_denied_operations_are_explained_and_other_errors_are_not(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         by_address, by_name = (

@@ -43,6 +43,7 @@ def waiver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SandboxWaiver:
     return found
 
 
+@pytest.mark.processes
 async def test_only_an_agent_of_a_local_chain_on_this_machine_gets_the_waiver(waiver: SandboxWaiver) -> None:
     assert await find_local_waiver(settings()) == waiver
     for chain in (
@@ -73,6 +74,7 @@ async def test_list_that_is_not_the_users_own_waives_nothing(
         waiver.require_covers(bytes(32))
 
 
+@pytest.mark.processes
 async def test_working_sandbox_is_never_waived(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if cause := await find_missing_sandbox():
         unavailable(f"this system has no sandbox. {cause}")
@@ -83,6 +85,7 @@ async def test_working_sandbox_is_never_waived(tmp_path: Path, monkeypatch: pyte
     assert await find_local_waiver(settings()) is None
 
 
+@pytest.mark.processes
 async def test_crashed_launcher_does_not_waive_the_sandbox(tmp_path, monkeypatch):
     (launcher := tmp_path / "launcher.py").write_text("raise MemoryError")
     monkeypatch.setattr("agent.sandbox.confinement.LAUNCHER", launcher)
@@ -91,6 +94,7 @@ async def test_crashed_launcher_does_not_waive_the_sandbox(tmp_path, monkeypatch
     assert find_waiver(LOCAL_CHAIN) is None
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("has_waiver", "is_own"), [(True, True), (True, False), (False, True)])
 async def test_release_runs_unconfined_only_with_a_waiver_that_lists_it(
     waiver: SandboxWaiver, tmp_path: Path, has_waiver: bool, is_own: bool

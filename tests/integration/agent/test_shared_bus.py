@@ -73,6 +73,7 @@ class Agent:
             await end(task)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("is_secured", [False, True])
 async def test_agents_of_one_operator_for_two_avss_do_not_count_each_other(
     tmp_path: Path, is_secured: bool
@@ -110,6 +111,7 @@ async def test_agents_of_one_operator_for_two_avss_do_not_count_each_other(
             assert notes["serves"] == str(agent.operator_set)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("first_has_key", [False, True])
 @pytest.mark.parametrize("second_has_key", [False, True])
 async def test_second_agent_for_one_avs_counts_the_first_with_or_without_the_operator_key(

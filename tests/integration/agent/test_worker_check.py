@@ -25,6 +25,9 @@ from hourglass.cli.doctor import sandbox
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 
+pytestmark = pytest.mark.processes
+
+
 ONLY_RELEASES = cast("AgentConfig", SimpleNamespace(workflows=(), releases=object(), sandbox=None))
 ONLY_WORKFLOWS = cast("AgentConfig", SimpleNamespace(workflows=("workflow.py",), releases=None, sandbox=None))
 

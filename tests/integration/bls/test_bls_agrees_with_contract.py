@@ -21,6 +21,9 @@ from hourglass.chain.codec import load_contract
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import deploy_local
 
+pytestmark = pytest.mark.processes
+
+
 CASES = share(1_000)
 SIDE_BY_SIDE = 8
 

@@ -3,7 +3,10 @@
 import subprocess
 import sys
 
+import pytest
 from bls_backends import needs_native
+
+pytestmark = pytest.mark.processes
 
 
 def python(code: str) -> str:

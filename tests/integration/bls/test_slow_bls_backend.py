@@ -26,6 +26,7 @@ operator_sets: [{{avs: "0x{"22" * 20}", number: 1}}]
 """The keys are missing, so the node stops soon after its first log lines."""
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("command", [("doctor", "signer"), ("signer", "serve")])
 def test_fallback_is_reported(command: tuple[str, ...], tmp_path: Path) -> None:
     (tmp_path / "signer.yaml").write_text(SETTINGS)
@@ -35,6 +36,7 @@ def test_fallback_is_reported(command: tuple[str, ...], tmp_path: Path) -> None:
         assert part in ran.stdout + ran.stderr
 
 
+@pytest.mark.processes
 def test_doctor_names_the_webassembly_build(tmp_path: Path) -> None:
     (tmp_path / "signer.yaml").write_text(SETTINGS)
     without_native = WITHOUT_MCL.replace(" = sys.modules['wasmtime']", "")

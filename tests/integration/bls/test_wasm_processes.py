@@ -13,6 +13,9 @@ from hourglass.common import mcl_wasm_package
 from hourglass.common.mcl_wasm_package import MODULE_FILE, find_module, install_command, read_module
 from hourglass.testing import bls_installation
 
+pytestmark = pytest.mark.processes
+
+
 ROOT = Path(__file__).parents[3]
 PRELUDE = """
 import ctypes, os, sys, threading

@@ -29,6 +29,9 @@ from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer, free_port
 
+pytestmark = pytest.mark.processes
+
+
 MEBIBYTE = 1024 * 1024
 LARGE = 900_000
 """Bytes of a message that soon fills whatever is small."""

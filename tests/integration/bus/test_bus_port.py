@@ -74,7 +74,7 @@ async def nats(folder: Path) -> AsyncIterator[Server]:
         yield Server(connect, server.kill, up)
 
 
-@pytest.fixture(params=[memory, nats], ids=["memory", "nats"])
+@pytest.fixture(params=[memory, pytest.param(nats, marks=pytest.mark.processes)], ids=["memory", "nats"])
 async def server(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Server]:
     async with request.param(tmp_path) as running:
         yield running
@@ -357,6 +357,7 @@ async def test_what_was_not_acknowledged_comes_again_to_the_memory_s_consumer() 
         assert [delivery.redelivered for delivery in reader.seen[:2]] == [False, True]
 
 
+@pytest.mark.processes
 async def test_what_was_not_acknowledged_comes_again_to_nats_consumer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -37,6 +37,8 @@ from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer, free_port
 from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
+pytestmark = pytest.mark.processes
+
 
 @dataclass(slots=True)
 class Pair:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import nkeys
+import pytest
 from waiting import TIMEOUT_S
 
 from hourglass.bus.config import BusConfig
@@ -44,6 +45,7 @@ def jwt(issuer: Any, subject: Any, name: str, **claims: Any) -> str:
     return f"{text}.{part(issuer.sign(text.encode()))}"
 
 
+@pytest.mark.processes
 async def test_a_node_goes_on_with_its_last_credentials_while_the_file_is_incomplete(tmp_path: Path) -> None:
     operator, _ = new_key(nkeys.PREFIX_BYTE_OPERATOR)
     account, _ = new_key(nkeys.PREFIX_BYTE_ACCOUNT)

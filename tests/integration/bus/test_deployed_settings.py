@@ -13,6 +13,7 @@ from hourglass.testing.nats_server import find_nats_server
 DEPLOY = Path(__file__).parents[3] / "deploy" / "nats"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("kind", ["server", "cluster", "leaf"])
 async def test_a_server_takes_the_settings_as_they_stand(kind: str, tmp_path: Path) -> None:
     for file in (DEPLOY / kind).glob("*.conf"):

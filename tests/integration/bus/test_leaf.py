@@ -35,6 +35,9 @@ from hourglass.reasons import Reason
 from hourglass.testing.nats_server import free_port
 from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
+pytestmark = pytest.mark.processes
+
+
 ALICE_S, AGGREGATOR_S = agent_consumer_name(ALICE), aggregator_consumer_name(AGGREGATOR)
 
 

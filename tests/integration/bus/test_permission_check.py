@@ -24,6 +24,9 @@ from hourglass.workflow.identifiers import OperatorSetId
 from messages.node_permissions import STREAM_NAMES, agent_access
 from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
+pytestmark = pytest.mark.processes
+
+
 OTHER_SET = OperatorSetId(SET.avs, 2)
 
 

@@ -37,7 +37,7 @@ from hourglass.testing.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address
 from messages.subjects import STREAMS, aggregator_consumer_name
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
 
 AGGREGATORS = (AGGREGATOR, Address(b"\x98" * 20))
 STEP_DOWN_S = 22.0
@@ -117,9 +117,9 @@ async def running(tmp_path: Path) -> AsyncIterator[Cluster]:
     ("lost", "returning", "down_s"),
     [
         pytest.param((0, 1), (0,), 0.0, id="leader lost"),
-        pytest.param((1, 2), (1,), STEP_DOWN_S, id="leader survives", marks=pytest.mark.slow),
-        pytest.param((1, 2), (1,), 3.0, id="leader stays in office", marks=pytest.mark.slow),
-        pytest.param((0, 1, 2), (0, 1), 0.0, id="all lost", marks=pytest.mark.slow),
+        pytest.param((1, 2), (1,), STEP_DOWN_S, id="leader survives"),
+        pytest.param((1, 2), (1,), 3.0, id="leader stays in office"),
+        pytest.param((0, 1, 2), (0, 1), 0.0, id="all lost"),
     ],
 )
 async def test_responses_resume_while_the_third_server_stays_down(
@@ -154,7 +154,6 @@ async def test_responses_resume_while_the_third_server_stays_down(
     await running.until_answers_arrive()
 
 
-@pytest.mark.slow
 async def test_losing_one_server_keeps_the_stored_responses(running: Cluster) -> None:
     created = (await running.responses())["created"]
     await (await running.leader_first())[0].kill()
@@ -164,7 +163,6 @@ async def test_losing_one_server_keeps_the_stored_responses(running: Cluster) ->
     assert (await running.responses())["created"] == created
 
 
-@pytest.mark.slow
 async def test_rolling_restart_keeps_every_answer(running: Cluster) -> None:
     for name, server in running.bus.servers.items():
         assert server.process is not None

@@ -17,6 +17,8 @@ from hourglass.cli.bus.saved_options import BusOptions, save_options
 from hourglass.errors import ConfigError
 from messages.subjects import STREAMS
 
+pytestmark = pytest.mark.processes
+
 
 async def test_the_command_renews_a_running_server_s_certificate_and_no_node_is_cut_off(
     tmp_path: Path,

@@ -47,6 +47,9 @@ from hourglass.testing.nats_server import NatsServer, free_port
 from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 from messages.wire import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES
 
+pytestmark = pytest.mark.processes
+
+
 TLS = Path(__file__).parents[2] / "tls"
 NEVER_S = 600.0
 """A time limit that no test sees the end of: what is refused is refused before."""

@@ -22,6 +22,7 @@ with socket.create_server(("127.0.0.1", port)) as server:
 """
 
 
+@pytest.mark.processes
 async def test_a_connection_that_is_reset_is_tried_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -53,6 +53,9 @@ from messages.node_permissions import (
 )
 from messages.subjects import STREAMS, agent_consumer_name
 
+pytestmark = pytest.mark.processes
+
+
 CAROL, DAVE = Address(b"\xcc" * 20), Address(b"\xdd" * 20)
 BUCKET = Bucket(CAROL)
 SETTLED_S = 0.3
@@ -358,7 +361,7 @@ async def test_bus_without_authors_explains_itself_and_gains_them(tmp_path: Path
             await carol.put(CAROL, bundle(1))
 
 
-@pytest.mark.parametrize("servers", [1, pytest.param(3, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("servers", [1, 3])
 async def test_agent_behind_a_leaf_reads_buckets_and_nothing_more(tmp_path: Path, servers: int) -> None:
     main = Server(HOSTS, await free_port(), leaf_port=await free_port())
     topology = await cluster(agent(BOB)) if servers == 3 else Topology((main,), (await site(agent(BOB)),))

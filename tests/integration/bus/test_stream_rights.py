@@ -40,6 +40,9 @@ from messages.node_permissions import StreamRights
 from messages.subjects import PHASES, RESPONSES, STREAMS, agent_consumer_name, aggregator_consumer_name
 from messages.wire import MAX_MESSAGE_BYTES
 
+pytestmark = pytest.mark.processes
+
+
 CREATOR = aggregator(AGGREGATOR, StreamRights.CREATE)
 PLAIN = aggregator(Address(b"\x98" * 20), StreamRights.NONE)
 ADMIN = aggregator(Address(b"\x97" * 20), StreamRights.ADMINISTER)

@@ -37,6 +37,9 @@ from messages.subjects import (
     aggregator_consumer_name,
 )
 
+pytestmark = pytest.mark.processes
+
+
 AS_RELEASED = {
     "name": "RESPONSES",
     "subjects": ["observe.>", "attest.>", "refuse.>"],

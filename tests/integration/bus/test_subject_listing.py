@@ -13,6 +13,9 @@ from hourglass.bus.port import MAX_LISTED_SUBJECTS
 from hourglass.workflow.identifiers import Address
 from messages.subjects import STREAMS, set_token
 
+pytestmark = pytest.mark.processes
+
+
 OTHER = aggregator(Address(b"\x88" * 20))
 
 
@@ -33,7 +36,6 @@ async def test_the_listing_is_complete_up_to_its_limit(tmp_path: Path) -> None:
         assert await list_stored_hints(node) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "padding", "hints"),
     [(400, "0" * 3_600, 1_500), (400, "<" * 3_800, 1_500), (9_000, "", 0)],

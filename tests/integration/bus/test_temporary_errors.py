@@ -43,6 +43,7 @@ def test_only_a_permanent_rejection_is_a_denial(
     assert reason_for_error(raised.value) is reason
 
 
+@pytest.mark.processes
 async def test_upload_completes_if_a_chunk_is_retried_during_its_replication(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -19,6 +19,9 @@ from hourglass.testing.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address
 from messages.subjects import PHASES, RESPONSES, STREAMS
 
+pytestmark = pytest.mark.processes
+
+
 AGGREGATORS = aggregator(), aggregator(Address(b"\x88" * 20))
 TICK = bytes(100_000)
 
@@ -40,7 +43,7 @@ async def diagnose(bus: NatsBus) -> CheckResult:
     return result
 
 
-@pytest.mark.parametrize("is_cluster", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("is_cluster", [False, True])
 async def test_ticks_do_not_displace_another_execution(tmp_path: Path, is_cluster: bool) -> None:
     place = await cluster(agent(ALICE)) if is_cluster else None
     small = tuple(replace(spec, max_bytes=25 * len(TICK)) for spec in STREAMS)

@@ -20,6 +20,9 @@ from hourglass.bus.nats import NatsBus
 from hourglass.testing.nats_server import NatsServer
 from messages.subjects import STREAMS, aggregator_consumer_name
 
+pytestmark = pytest.mark.processes
+
+
 ODD = {
     "a subject that is no text": b"PUB attest.\xff 1\r\nx\r\n",
     "a subject with a form feed": b"PUB attest.\x0c 1\r\nx\r\n",

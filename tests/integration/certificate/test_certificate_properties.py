@@ -66,7 +66,7 @@ MESSAGE = MessageHash(bytes(range(32)))
 SIGN_OF_WITNESSES = 9 * 8 * WORD
 """The highest bit of the tenth word, which says where the witnesses begin."""
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 laws = settings(
     max_examples=EXAMPLES,
     database=None,

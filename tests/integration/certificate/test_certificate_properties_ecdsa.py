@@ -38,7 +38,7 @@ EXAMPLES = share(300)
 SPOILT_EXAMPLES = 25
 SIDE_BY_SIDE = 64
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 laws = settings(
     max_examples=EXAMPLES,
     database=None,

@@ -49,7 +49,7 @@ RESULT = b"result"
 CALL_GAS = 30_000_000
 EXAMPLES = share(150)
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 
 
 @dataclass(frozen=True, slots=True)

@@ -189,6 +189,7 @@ async def chain_timestamp(chain: EvmChain, deployed: Deployment) -> ReferenceTim
     return ReferenceTimestamp(latest)
 
 
+@pytest.mark.processes
 def test_what_proves_nothing_is_refused_without_asking_anybody(tmp_path: Path) -> None:
     (tmp_path / "evidence.json").write_text("{}", "utf-8")
     assert "operator" in commands.refusal(commands.run("evidence", "verify", "evidence.json", cwd=tmp_path))

@@ -31,6 +31,9 @@ from hourglass.testing.memory_settings import agent_settings, aggregator_setting
 from hourglass.workflow.events import WorkflowRegistered
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
+pytestmark = pytest.mark.processes
+
+
 DESTINATION, THRESHOLD, STALENESS_S = 8_453, 6_667, 3_600
 ENTRY = f"of chain {DESTINATION} in `chains`"
 

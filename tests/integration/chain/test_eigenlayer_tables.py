@@ -23,6 +23,9 @@ from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ChainTime, MessageHash, ReferenceTimestamp, WorkflowId
 
+pytestmark = pytest.mark.processes
+
+
 KEYS = keys(1_024)
 MESSAGE = MessageHash(b"\x11" * 32)
 

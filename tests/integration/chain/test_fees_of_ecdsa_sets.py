@@ -21,6 +21,9 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, Round, Tick
 
+pytestmark = pytest.mark.processes
+
+
 SECRETS = tuple(bytes([0x51 + index]) * 32 for index in range(3))
 KEYS = tuple(map(address_of, SECRETS))
 OPERATORS = tuple(Address(bytes([index + 1]) * 20) for index in range(3))

@@ -25,6 +25,9 @@ from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registratio
 from hourglass.testing.deployment import DeploymentScript, OperatorRegistration, deploy_local
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
+pytestmark = pytest.mark.processes
+
+
 OPERATOR = Address(b"\x01" * 20)
 AGGREGATOR = Address(b"\x0a" * 20)
 NPM = """

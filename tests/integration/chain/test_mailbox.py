@@ -32,6 +32,9 @@ from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.task_mailbox import TaskTerms, create_task, deploy_mailbox
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 
+pytestmark = pytest.mark.processes
+
+
 KEYS = keys(2)
 
 

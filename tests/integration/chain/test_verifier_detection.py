@@ -39,6 +39,7 @@ async def world() -> AsyncIterator[Transported]:
         yield world
 
 
+@pytest.mark.processes
 async def test_verifier_is_detected_where_the_core_contracts_are_known(
     world: Transported, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -50,6 +51,7 @@ async def test_verifier_is_detected_where_the_core_contracts_are_known(
     assert [row.address for row in table.operators] == [operator(0), operator(1)]
 
 
+@pytest.mark.processes
 async def test_endpoint_without_old_state_names_the_setting(
     world: Transported, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -64,6 +66,7 @@ async def test_endpoint_without_old_state_names_the_setting(
     assert f"{SETTING} to an archive endpoint" in objection.advice
 
 
+@pytest.mark.processes
 async def test_elsewhere_reading_a_table_names_the_setting(world: Transported) -> None:
     async with world.chain(eigenlayer=None) as chain:
         with pytest.raises(ChainError, match=SETTING):
@@ -82,6 +85,7 @@ async def test_local_verifier_needs_no_setting(shared_chain: SharedChain) -> Non
     assert caught.value.advice == Reason.TABLE_UNAVAILABLE.advice
 
 
+@pytest.mark.network
 async def test_nodes_do_not_start_and_doctor_names_the_setting(tmp_path: Path) -> None:
     plan = NetworkPlan((OperatorPlan("operator-1", 10, (ORACLE,)),))
     async with start_local(plan) as network:
@@ -104,6 +108,7 @@ async def test_nodes_do_not_start_and_doctor_names_the_setting(tmp_path: Path) -
             assert SETTING in contract.remedy
 
 
+@pytest.mark.processes
 async def test_the_core_chain_has_fallback_endpoints_and_a_quorum(world: Transported) -> None:
     contracts = {"key_registrar": str(world.core), "cross_chain_registry": str(world.core)}
     async with faulty_endpoint(world.anvil.rpc_url) as first, faulty_endpoint(world.anvil.rpc_url) as second:

@@ -4,9 +4,13 @@ import asyncio
 from pathlib import Path
 
 import commands
+import pytest
 import yaml
 from closed_port import CLOSED_URL
 from webhook_receiver import PATH, TOKEN, open_pager
+
+pytestmark = pytest.mark.processes
+
 
 SETTINGS = {
     "chain": {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": "0x" + "11" * 20},

@@ -41,6 +41,9 @@ from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
+pytestmark = pytest.mark.processes
+
+
 SOURCE, DESTINATION = 31_337, 31_338
 DELAY_S = 3_600
 OTHER = str(Address(b"\x11" * 20))
@@ -252,7 +255,6 @@ async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everythin
         await launch.send(hot, REGISTRAR, registrar, "setOpen", True)
 
 
-@pytest.mark.slow
 async def test_an_adopted_timelock_loses_its_former_role_holders(launch: Launch) -> None:
     owner, proposer, executor = map(launch.address, ("owner", "operator-4", "operator-5"))
     script = await DeploymentScript.for_account(launch.source, launch.account("operator-5"))
@@ -267,7 +269,6 @@ async def test_an_adopted_timelock_loses_its_former_role_holders(launch: Launch)
         await assert_only_timelocks_rule(launch, Address.parse(owner), Address.parse(former))
 
 
-@pytest.mark.slow
 async def test_an_adopted_registrar_admits_only_listed_operators(launch: Launch) -> None:
     hot, manager = launch.account("operator-5"), launch.rehearsal.addresses.allocation_manager
     listed, unlisted = launch.address("operator-1"), launch.address("operator-4")
@@ -284,7 +285,6 @@ async def test_an_adopted_registrar_admits_only_listed_operators(launch: Launch)
     assert not await launch.view(REGISTRAR, registrar, "isAdmitted", unlisted)
 
 
-@pytest.mark.slow
 async def test_the_owners_calls_are_verified_and_split(
     launch: Launch, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -74,6 +74,7 @@ async def assert_new_account_gets_ether_and_stake(launch: Launch) -> None:
     assert list(shares) == [10**20]
 
 
+@pytest.mark.processes
 async def test_the_bus_starts_without_operators_and_its_authority_reaches_the_network_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

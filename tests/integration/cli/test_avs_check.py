@@ -61,6 +61,7 @@ def registration(required_stake: int) -> tuple[Any, ...]:
     return "registerWorkflow", "price", [("fetch", 0, 60, [], b"", 1, b"", required_stake, 6_667)], []
 
 
+@pytest.mark.processes
 async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch, monkeypatch: pytest.MonkeyPatch) -> None:
     first = await RealSafe.deploy(launch.source)
     safes = {31_337: first, 31_338: await RealSafe.deploy(launch.rehearsal.chains[1], first.owners)}
@@ -130,6 +131,7 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch, monkeypatch
     )
 
 
+@pytest.mark.processes
 async def test_a_careless_avs_gets_a_d(launch: Launch) -> None:
     settings = launch.settings()
     launch.edit(
@@ -176,6 +178,7 @@ async def test_a_careless_avs_gets_a_d(launch: Launch) -> None:
     )
 
 
+@pytest.mark.processes
 async def test_a_rehearsal_waits_for_blocks_and_confirmations_and_still_transports_tables(
     launch: Launch,
 ) -> None:
@@ -190,6 +193,7 @@ async def test_a_rehearsal_waits_for_blocks_and_confirmations_and_still_transpor
     assert [await chain.request("anvil_getAutomine") for chain in launch.rehearsal.chains] == [False, False]
 
 
+@pytest.mark.processes
 async def test_the_weakest_way_to_act_as_an_account_counts(launch: Launch) -> None:
     safe, lone, extended = [await RealSafe.deploy(launch.source) for _ in range(3)]
     await lone.execute([(lone.address, 0, published("Safe").encode_call("changeThreshold", 1))])
@@ -249,7 +253,7 @@ async def launch_with_members(launch: Launch, **settings: Any) -> tuple[RealSafe
     return safe, machine
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_no_a_while_members_were_never_admitted(launch: Launch) -> None:
     safe, _ = await launch_with_members(launch, open_registration=True, operators=[])
     launch.edit(open_registration=False, operators=[launch.address("operator-1")])
@@ -259,7 +263,7 @@ async def test_no_a_while_members_were_never_admitted(launch: Launch) -> None:
     assert_found(answer, *(("warns", f"{launch.address(f'operator-{n}')} joined before") for n in (2, 3, 4)))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_no_a_while_the_guardian_cannot_stop_deliveries(launch: Launch) -> None:
     _, machine = await launch_with_members(launch)
     script = await DeploymentScript.for_account(launch.source, launch.account("deployer"))

@@ -36,6 +36,9 @@ from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address
 
+pytestmark = pytest.mark.processes
+
+
 OTHER = "0x" + "11" * 20
 UNSTAKED = "0x" + "22" * 20
 EMITTER = "0x60403603806040 5f37 602035 5f35 825f a2".replace(" ", "")

@@ -33,6 +33,9 @@ from hourglass.errors import ConfigError
 from hourglass.settings.loading import load_settings
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
+pytestmark = pytest.mark.processes
+
+
 DELAY_BLOCKS, FEE_WEI = 50, 5 * 10**16
 ALWAYS_REVERTS = "0x5f5ffd"
 echo = Workflow("echo")

@@ -13,6 +13,9 @@ from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError, ConfigError
 from hourglass.settings.loading import load_settings
 
+pytestmark = pytest.mark.processes
+
+
 OWNERS_TOKEN = "token-of-the-owner"
 
 

@@ -23,6 +23,9 @@ from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.rehearsal import Rehearsal
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
+pytestmark = pytest.mark.processes
+
+
 SOURCE, DESTINATION = 31_337, 31_338
 OLD_BN254, OLD_ECDSA = OBSOLETE_CALCULATORS
 MOCK, TOKEN = (str(Address(bytes([byte]) * 20)) for byte in (0x11, 0x22))

@@ -53,6 +53,9 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.reducers import stake_weighted_median
 from hourglass.workflow.streams import Latest, StreamValue, encode_stream_result
 
+pytestmark = pytest.mark.processes
+
+
 ETHER, DAY_S, WINDOW_S = 10**18, 86_400, 300
 OPERATORS = ("operator-1", "operator-2", "operator-3", "operator-4")
 QUORUM = OPERATORS[:3]
@@ -699,7 +702,6 @@ async def test_the_cost_of_corruption_counts_only_stake_that_a_false_result_woul
         assert costs == ["66.67", "66.67", "33.335", "33.335", "0", "0", "0"]
 
 
-@pytest.mark.slow  # each run of `join` decrypts keystores
 async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(launch: Launch) -> None:
     slashing, folder = launch.settings()["slashing"], launch.file.parent
     release = EarlierRelease.unpack(folder / "release")

@@ -30,6 +30,9 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous_metadata
 from messages.subjects import agent_consumer_name
 
+pytestmark = pytest.mark.processes
+
+
 LATEST = encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)
 PRICE = build_phase_definition(
     "price", kind=PhaseType.CONTINUOUS, operator_set=1, metadata=LATEST, timeout_s=86_400

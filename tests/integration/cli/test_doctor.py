@@ -88,6 +88,7 @@ def ills(findings: list[CheckResult]) -> list[CheckResult]:
 # ── Healthy ───────────────────────────────────────────────────────────────────────────────────────────
 
 
+@pytest.mark.network
 async def test_healthy_agent_is_warned_only_about_unconfined_handlers(
     network: LocalNetwork, tmp_path: Path
 ) -> None:
@@ -102,6 +103,7 @@ async def test_healthy_agent_is_warned_only_about_unconfined_handlers(
     assert "running" in next(one["seen"] for one in told["checks"] if one["check"] == "journal")
 
 
+@pytest.mark.network
 async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node(
     network: LocalNetwork,
 ) -> None:
@@ -117,6 +119,7 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
     assert "Each workflow is registered in this version." in [one.seen for one in findings]
 
 
+@pytest.mark.network
 @pytest.mark.parametrize("node", [NodeType.agent, NodeType.aggregator])
 async def test_what_could_not_be_checked_is_no_pass(network: LocalNetwork, node: NodeType) -> None:
     async with faulty_endpoint(network.anvil.rpc_url) as endpoint:
@@ -130,6 +133,7 @@ async def test_what_could_not_be_checked_is_no_pass(network: LocalNetwork, node:
     assert any("429" in one.seen and one.reason is Reason.RATE_LIMITED for one in ills(findings)), findings
 
 
+@pytest.mark.network
 async def test_each_request_that_an_endpoint_does_not_answer_costs_a_node_its_grade(
     network: LocalNetwork,
 ) -> None:
@@ -146,6 +150,7 @@ async def test_each_request_that_an_endpoint_does_not_answer_costs_a_node_its_gr
             assert {one.reason for one in ills(findings)} == {Reason.RATE_LIMITED}, findings
 
 
+@pytest.mark.network
 async def test_a_running_aggregator_that_is_well_is_an_a(network: LocalNetwork) -> None:
     findings = await examined(network, NodeType.aggregator)
     assert ills(findings) == []
@@ -153,6 +158,7 @@ async def test_a_running_aggregator_that_is_well_is_an_a(network: LocalNetwork) 
     assert {one.check for one in findings} >= {"account", "history", "listed", "bus permissions"}
 
 
+@pytest.mark.network
 @pytest.mark.parametrize("node", [NodeType.agent, NodeType.aggregator])
 async def test_a_websocket_with_headers_is_as_good(
     network: LocalNetwork, tmp_path: Path, node: NodeType
@@ -171,6 +177,7 @@ async def test_a_websocket_with_headers_is_as_good(
     assert "s3cr3t" not in str(findings)
 
 
+@pytest.mark.network
 async def test_a_signer_that_is_well_is_an_a(network: LocalNetwork) -> None:
     of_agent = yaml.safe_load((network.folder / "operator-1" / "config.yaml").read_text("utf-8"))
     settings = {name: of_agent[name] for name in ("operator", "operator_sets", "journal")} | {
@@ -288,6 +295,7 @@ def no_folder(settings: dict[str, Any], folder: Path) -> None:
     settings["journal"] = str(folder / "unmounted" / "journal.sqlite")
 
 
+@pytest.mark.network
 @pytest.mark.parametrize(
     ("change", "check", "reason", "remedy", "expected"),
     [
@@ -322,6 +330,7 @@ async def test_what_ails_an_agent_is_named_once_with_its_remedy(
     assert compute_grade(findings) is expected
 
 
+@pytest.mark.network
 async def test_an_operator_that_is_in_no_table_has_no_permissions_either(network: LocalNetwork) -> None:
     findings = await examined(network, NodeType.agent, stranger)
     told = {one.check: one.reason for one in ills(findings)}
@@ -329,6 +338,7 @@ async def test_an_operator_that_is_in_no_table_has_no_permissions_either(network
     assert compute_grade(findings) is Grade.F
 
 
+@pytest.mark.network
 async def test_an_account_that_nobody_has_funded_or_listed_is_told(
     network: LocalNetwork, tmp_path: Path
 ) -> None:
@@ -347,6 +357,7 @@ async def test_an_account_that_nobody_has_funded_or_listed_is_told(
     assert compute_grade(findings) is Grade.F
 
 
+@pytest.mark.network
 async def test_a_secret_that_everybody_may_read_is_a_warning(network: LocalNetwork) -> None:
     secret = network.folder / "operator-1" / "password"
     secret.chmod(0o644)
@@ -359,6 +370,7 @@ async def test_a_secret_that_everybody_may_read_is_a_warning(network: LocalNetwo
     assert compute_grade(findings) is Grade.B
 
 
+@pytest.mark.processes
 async def test_another_project_s_agent_package_is_told_before_it_is_imported(tmp_path: Path) -> None:
     (tmp_path / "agent.py").write_text("raise SystemExit('imported')", "utf-8")
     finished = await asyncio.to_thread(run, "doctor", "--json", cwd=tmp_path, PYTHONPATH=str(tmp_path))

@@ -180,6 +180,7 @@ def test_malicious_yaml_runs_no_code_and_does_not_hang(
     assert said in told("status")
 
 
+@pytest.mark.processes
 def test_shell_completion_contacts_no_server_and_runs_no_code(stranger: Stranger) -> None:
     stranger.network(more=f"names: {{'{ACCOUNT}': {json.dumps(TRICK)}}}")
     assert completed("status", "0x", cwd=stranger.folder) == []
@@ -221,10 +222,12 @@ def test_addresses_that_are_a_link_to_a_secret_do_not_show_it(
     (stranger.folder / "mine.py").write_text(
         "from hourglass import contract_address\ncontract_address('Vault')\n"
     )
-    assert "addresses.json must have the form" in told("workflow", "validate", "mine.py")
+    # The table can break the line inside the file's long path.
+    assert "addresses.jsonmusthavetheform" in told("workflow", "validate", "mine.py").replace(" ", "")
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can give files to another user")
+@pytest.mark.network
+@pytest.mark.root
 def test_code_that_another_user_has_put_above_is_not_run(stranger: Stranger) -> None:
     package = stranger.folder / "node_modules" / "@foundry-rs" / "anvil-any" / "bin"
     package.mkdir(parents=True)

@@ -163,7 +163,6 @@ async def test_a_veto_that_is_mined_too_late_revokes_or_fails(guarded: Guarded, 
     assert await read_policy(guarded, policy, "isTrusted", pending) == (not revokes,)
 
 
-@pytest.mark.slow
 async def test_a_safes_veto_states_its_deadline_and_its_revocation_has_none(guarded: Guarded) -> None:
     safe = guarded.safes[0]
     await guarded.as_owner("replace", str(safe.address), "--chain", str(safe.chain.chain_id))

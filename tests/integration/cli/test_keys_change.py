@@ -19,6 +19,9 @@ from hourglass.cli.keys.rotation import rotate_key
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
 
+pytestmark = pytest.mark.processes
+
+
 DELAY, NEW = 50, SecretKey(987_654_321)
 
 

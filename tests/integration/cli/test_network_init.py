@@ -27,6 +27,7 @@ async def greet(ctx: Context) -> str:
 """
 
 
+@pytest.mark.processes
 async def test_an_operator_with_a_key_of_its_own_is_let_in_and_nothing_else_changes(tmp_path: Path) -> None:
     folder = tmp_path / "network"
     servers = [text for name in ("nats-1", "nats-2", "nats-3") for text in ("--server", name)]
@@ -57,7 +58,7 @@ async def test_an_operator_with_a_key_of_its_own_is_let_in_and_nothing_else_chan
     assert len(after.splitlines()) == len(before.splitlines())
 
 
-@pytest.mark.slow  # its ports are fixed: other tests at the same time may have them
+@pytest.mark.network
 async def test_on_one_machine_the_network_runs_by_the_commands_that_it_prints(tmp_path: Path) -> None:
     programs = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     (tmp_path / "greeting.py").write_text(GREETING, "utf-8")

@@ -36,6 +36,7 @@ async def price(ctx: Context) -> int:
 """
 
 
+@pytest.mark.processes
 async def test_an_owner_follows_the_guides_after_the_launch(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -32,6 +32,9 @@ from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.streams import StreamFormat
 from hourglass.workflow.tolerance import with_tolerance
 
+pytestmark = pytest.mark.processes
+
+
 SOURCE = """
 from hourglass import Context, Workflow
 

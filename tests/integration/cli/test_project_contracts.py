@@ -47,6 +47,7 @@ destination_contracts:
 """
 
 
+@pytest.mark.processes
 async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path: Path) -> None:
     folder = tmp_path / "my-guard"
     write_project(folder, "security-monitor")
@@ -88,6 +89,7 @@ async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path:
             assert [one.gas_used for one in again] == [0, 0, 0]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("chain_id", "warned"), [(CHAIN_ID, ["Feed", "PriceFeed"]), (31_337, [])])
 async def test_an_unguarded_consumer_is_deployed_with_a_warning_on_a_public_chain(
     tmp_path: Path, chain_id: int, warned: list[str]
@@ -117,6 +119,7 @@ def test_only_the_unguarded_variant_of_a_consumer_counts_as_unguarded(name: str)
         assert not is_unguarded_consumer(load_contract(other))
 
 
+@pytest.mark.processes
 async def test_a_contract_s_library_is_deployed_before_it(tmp_path: Path) -> None:
     """As compiled by Foundry: a contract whose code is its library's address, and a library that answers 42."""
     library, place = "600a600c600039600a6000f3602a60005260206000f3", "__$" + "0" * 34 + "$__"
@@ -141,6 +144,7 @@ async def test_a_contract_s_library_is_deployed_before_it(tmp_path: Path) -> Non
                 assert int(answer, 16) == 42
 
 
+@pytest.mark.processes
 async def test_destination_contracts_refer_to_the_contracts_of_their_own_chain(tmp_path: Path) -> None:
     (tmp_path / "hourglass.yaml").write_text(TWO_CHAINS)
     async with Anvil.start() as anvil:

@@ -34,6 +34,7 @@ async def everything(bus: StreamReader) -> int:
     return len([one async for one in bus.read(PHASES.name, PHASES.subjects)])
 
 
+@pytest.mark.processes
 async def test_what_the_bus_says_is_heard_without_a_word_about_it(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -42,6 +43,7 @@ async def test_what_the_bus_says_is_heard_without_a_word_about_it(
     assert capsys.readouterr().err == ""
 
 
+@pytest.mark.processes
 async def test_a_bus_that_fails_midway_costs_the_command_no_more_than_one_that_is_away(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -14,6 +14,9 @@ from wheel_samples import locked, write_wheel
 from hourglass.errors import ReleaseError
 from hourglass.operations.releases import rehearsal
 
+pytestmark = pytest.mark.processes
+
+
 WORKFLOW = """\
 from hourglass import Context, Workflow
 from helper import ANSWER

@@ -46,6 +46,9 @@ from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
 from hourglass.workflow.identifiers import PhaseIndex
 
+pytestmark = pytest.mark.processes
+
+
 SOURCE = """
 from hourglass import Context, Workflow, moved_by
 

@@ -23,7 +23,8 @@ from hourglass.releases.bundle import open_bundle, pack_bundle
 from hourglass.releases.manifest import Dependency
 from hourglass.workflow.release import with_release
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
+
 
 V6, V7 = "dbc3f360", "2766dd98"
 BUILD = """

@@ -49,6 +49,7 @@ async def test_a_program_registers_starts_and_reads_by_url(world: ChainUnderTest
         await works(client, world)
 
 
+@pytest.mark.processes
 async def test_it_works_through_an_ipc_socket(tmp_path: Path) -> None:
     socket = tmp_path / "anvil.ipc"
     async with Anvil.start(ipc=socket) as anvil:

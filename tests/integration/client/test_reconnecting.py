@@ -17,6 +17,7 @@ from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain, op
 from hourglass.testing.deployment import deploy_local
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("kind", ["http", "ws", "ipc"])
 async def test_a_client_outlasts_an_endpoint_that_is_down(
     tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch

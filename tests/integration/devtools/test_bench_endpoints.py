@@ -5,7 +5,7 @@ import pytest
 from hourglass.devtools.bench import endpoints
 
 
-@pytest.mark.slow
+@pytest.mark.network
 async def test_both_aggregators_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(endpoints, "WARM_UP", 0)
     monkeypatch.setattr(endpoints, "BLOCK_S", 1)

@@ -23,6 +23,7 @@ from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF, MONTH_DAYS
 from hourglass.project.workflow_files import load_workflow
 
 
+@pytest.mark.processes
 async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
     with resources.as_file(resources.files("hourglass.chain").joinpath("abi")) as folder:
         measured = {row["transaction"]: row for row in await measure(folder)}
@@ -48,6 +49,7 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
         assert first["new slots"] > later["new slots"]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.template)
 async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(scenario: Scenario) -> None:
     """Two executions overstate a month, because first uses of storage and the claims' overhead count many times."""
@@ -86,6 +88,7 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     assert expected == pytest.approx(measured_gas, rel=0.1)
 
 
+@pytest.mark.processes
 async def test_a_folder_without_the_contracts_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"WorkflowRegistry\.json"):
         await measure(tmp_path)

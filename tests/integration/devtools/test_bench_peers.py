@@ -1,5 +1,6 @@
 """`hourglass bench peers`: both ways lead to one certificate, and the contract takes it."""
 
+import pytest
 from verifier import NO_CERTIFICATE, Verifier
 
 from hourglass.bls.signatures import default_backend
@@ -14,6 +15,7 @@ from hourglass.devtools.bench.peers import (
 )
 
 
+@pytest.mark.processes
 async def test_the_verifier_takes_the_certificate_of_either_way() -> None:
     members = generate_operators(default_backend(), 5)
     async with deploy_contracts() as contracts:

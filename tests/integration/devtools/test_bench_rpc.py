@@ -5,6 +5,7 @@ import pytest
 from hourglass.devtools.bench import rpc
 
 
+@pytest.mark.network
 async def test_idle_nodes_stay_within_their_request_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rpc, "HOUR_S", 1_200)
     monkeypatch.setattr(rpc, "set_up_logs", lambda _: None)

@@ -52,6 +52,7 @@ async def rejection(
     return caught.value
 
 
+@pytest.mark.processes
 async def test_wheels_are_importable_and_none_of_their_code_runs(wheels: Path, site: Path) -> None:
     hook = "import sys; print('hook ran')\n"
     hooks = ("a.pth", "sitecustomize.py", "alpha-1.0.data/purelib/b.pth", "alpha-1.0.data/scripts/tool")

@@ -4,9 +4,13 @@ import asyncio
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
 from hourglass.errors import ChainError
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.nats_server import free_port
+
+pytestmark = pytest.mark.processes
 
 
 async def test_a_chain_that_was_ended_goes_on_with_the_same_blocks(tmp_path: Path) -> None:

@@ -28,6 +28,7 @@ KINDS_OF_REFUSAL = 20
 """So many at least must each part meet, and every kind of event: otherwise it would prove little."""
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("part", range(PARTS))
 def test_whatever_happens_the_twin_says_what_the_contract_says(part: int) -> None:

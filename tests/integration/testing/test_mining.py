@@ -12,6 +12,9 @@ from hourglass.testing import development_chain
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.development_chain import keep_mining
 
+pytestmark = pytest.mark.processes
+
+
 PAYMENTS = 200
 
 

@@ -3,6 +3,8 @@
 import asyncio
 import sys
 
+import pytest
+
 from hourglass.testing.nats_server import LOWEST_PORT, free_port
 
 CHOOSE_FROM = """
@@ -13,6 +15,7 @@ print(asyncio.run(nats_server.free_port()))
 """
 
 
+@pytest.mark.processes
 async def test_another_process_skips_a_port_whose_server_has_yet_to_start() -> None:
     port = await free_port()
     other = await asyncio.create_subprocess_exec(

@@ -14,6 +14,9 @@ from hourglass.testing import forked_nodes
 from hourglass.testing.fork_server import NodeLaunch
 from hourglass.testing.node_processes import NodeProcess
 
+pytestmark = pytest.mark.processes
+
+
 WORKFLOW = f"{Path(__file__).parents[3]}/examples/price_agreement/workflow.py:oracle"
 FOR_EVER = ("performer", "serve", "examples/price_agreement/workflow.py:oracle", "--listen", "127.0.0.1:0")
 

@@ -11,6 +11,7 @@ FRIEND, STRICT = Address(b"\x0f" * 20), Address(b"\x0e" * 20)
 REFUSES = "0x60006000fd"
 
 
+@pytest.mark.processes
 async def test_ether_is_sent_with_a_call_and_alone() -> None:
     async with Anvil.start() as anvil:
         chain = LocalChain.from_anvil(anvil, print)

@@ -19,6 +19,9 @@ from hourglass.workflow.trigger_conditions import Always, TriggerConditionType, 
 from hourglass.workflow.trigger_encoding import decode, encode
 from hourglass.workflow.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
 
+pytestmark = pytest.mark.processes
+
+
 CASES = 2_000
 SIDE_BY_SIDE = 32
 SAMPLES_PER_TYPE = 15

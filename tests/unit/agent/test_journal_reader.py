@@ -93,6 +93,7 @@ def test_what_is_no_journal_is_told(path: Path) -> None:
         inspect_journal(path)
 
 
+@pytest.mark.processes
 def test_a_write_that_was_cut_short_is_left_for_the_agent_to_undo(path: Path) -> None:
     write(path, 1)
     subprocess.run([sys.executable, "-c", HALF_A_WRITE, str(path)], check=True)
@@ -102,6 +103,7 @@ def test_a_write_that_was_cut_short_is_left_for_the_agent_to_undo(path: Path) ->
     assert inspect_journal(path) == JournalState(commits=3, alive=ChainTime(1))
 
 
+@pytest.mark.processes
 def test_an_agent_that_starts_waits_for_whoever_looks_at_it(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

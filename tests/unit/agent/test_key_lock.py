@@ -30,6 +30,7 @@ with lock_keys(samples.operator_keys(0), 1, Path(sys.argv[1])):
 """
 
 
+@pytest.mark.processes
 def test_a_second_process_is_refused_and_told_which_one_has_the_key(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", HOLDER, str(tmp_path)],

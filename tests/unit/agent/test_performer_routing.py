@@ -102,6 +102,7 @@ def test_an_agent_without_any_code_is_refused() -> None:
         settings()
 
 
+@pytest.mark.processes
 async def test_each_combination_opens_what_it_needs(tmp_path: Path) -> None:
     (tmp_path / "phases.py").write_text(PHASES)
     workflows = [f"{tmp_path / 'phases.py'}:wf"]
@@ -115,6 +116,7 @@ async def test_each_combination_opens_what_it_needs(tmp_path: Path) -> None:
             assert type(opened).__name__ == expected
 
 
+@pytest.mark.processes
 async def test_two_that_would_answer_tasks_are_refused(tmp_path: Path) -> None:
     (tmp_path / "tasks.py").write_text(TASKS)
     workflows = [f"{tmp_path / 'tasks.py'}:wf"]
@@ -134,6 +136,7 @@ def _refusal(error: BaseException) -> ConfigError:
     return error
 
 
+@pytest.mark.processes
 async def test_releases_side_by_side_each_compute_with_their_own_modules(tmp_path: Path) -> None:
     for release in ("one", "two"):
         (tmp_path / release).mkdir()
@@ -152,6 +155,7 @@ async def test_releases_side_by_side_each_compute_with_their_own_modules(tmp_pat
     assert computed == [b"one", b"two"]
 
 
+@pytest.mark.processes
 async def test_two_releases_may_not_both_answer_tasks(tmp_path: Path) -> None:
     workflows = []
     for release in ("one", "two"):

@@ -354,6 +354,7 @@ def test_a_mark_that_could_not_be_raised_is_before_the_signature_is_said(
         assert int(mark.read_text()) > int(before or "0")
 
 
+@pytest.mark.processes
 def test_after_kill_9_every_signature_that_left_the_process_is_in_the_journal(tmp_path: Path) -> None:
     path, chance, number = tmp_path / "j", random.Random(5), 0
     released: dict[int, str] = {}

@@ -197,7 +197,7 @@ def test_nodes_keys_are_readable_by_whoever_reads_the_server_s_own_key(tmp_path:
     assert [one.stat().st_mode & 0o777 for one in (users, nodes)] == [0o640, 0o640]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files to another user")
+@pytest.mark.root
 def test_a_run_by_root_leaves_the_server_its_files(tmp_path: Path) -> None:
     write(tmp_path, agent(ALICE))
     server = 12_345

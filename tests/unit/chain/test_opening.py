@@ -26,6 +26,7 @@ asyncio.run(start())
 """
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("url", "is_loaded"), [("https://a", False), ("wss://a", True), ("/run/geth.ipc", True)]
 )

@@ -43,6 +43,7 @@ def test_it_signs_what_eth_account_signs(transaction: Transaction, secret: bytes
     assert signed_transaction(created, secret) == EthAccount.sign_transaction(fields, secret).raw_transaction
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "module",
     [

@@ -14,6 +14,7 @@ from hourglass.cli.app import main
 FULL = Path("/dev/full")
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(not FULL.exists(), reason="this system has no disk that is always full")
 def test_a_full_disk_is_no_bug() -> None:
     with FULL.open("w") as disk:

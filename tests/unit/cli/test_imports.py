@@ -8,6 +8,9 @@ from pathlib import Path
 import pytest
 from samples import MACHINE
 
+pytestmark = pytest.mark.processes
+
+
 LIBRARIES = frozenset(
     {
         "Crypto.Cipher",

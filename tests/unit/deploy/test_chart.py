@@ -27,6 +27,9 @@ from hourglass.settings.loading import check_settings, parse_raw_settings, read_
 from hourglass.settings.variables import PREFIX
 from hourglass.testing.nats_server import free_port
 
+pytestmark = pytest.mark.processes
+
+
 ROOT = Path(__file__).parents[3]
 OLDEST, NEWEST = "1.29", "1.37"
 """Of Kubernetes: the oldest that the chart admits, and the newest whose schemas are here."""

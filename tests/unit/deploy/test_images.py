@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import pytest
 from system_tools import TINI, require, require_root
 
 DOCKERFILE = Path(__file__).parents[3] / "deploy" / "Dockerfile"
@@ -14,6 +15,7 @@ USER = 10_001
 READ_PARENT = "tr '\\0' '\\n' < /proc/$PPID/environ; true"
 
 
+@pytest.mark.processes
 def test_handler_code_cannot_read_the_container_s_initial_environment() -> None:
     """With `password_env` that is a key's password, and tini, as which every container begins, has it to the end."""
     (tini,) = require(TINI)

@@ -71,6 +71,7 @@ def test_memory_limit_has_room_for_the_node_and_for_one_creator(unit: str) -> No
     assert int(service(unit)["MemoryMax"].removesuffix("G")) * 1_024 >= needed_mib
 
 
+@pytest.mark.processes
 @each_unit
 def test_systemd_understands_every_line(analyze: str, unit: str, tmp_path: Path) -> None:
     # It looks whether the command is there, and here it is elsewhere.
@@ -85,6 +86,7 @@ def test_systemd_understands_every_line(analyze: str, unit: str, tmp_path: Path)
     assert (done.returncode, [line for line in done.stderr.splitlines() if unit in line]) == (0, [])
 
 
+@pytest.mark.processes
 @each_unit
 def test_a_unit_exposes_little(analyze: str, unit: str) -> None:
     done = subprocess.run(

@@ -50,11 +50,13 @@ os.register_at_fork(before=lambda: forks.append(1), after_in_child=wait_for_the_
 """
 
 
+@pytest.mark.processes
 def test_ctrl_c_ends_it_with_one_word() -> None:
     result = subprocess.run([sys.executable, "-c", INTERRUPTED], capture_output=True, text=True)
     assert (result.returncode, result.stdout, result.stderr) == (130, "", "Stopped.\n")
 
 
+@pytest.mark.processes
 def test_ctrl_c_ends_many_seeds_at_once_too() -> None:
     """As a terminal does it: every process of the command hears it."""
     command = [sys.executable, "-c", MANY_SEEDS]
@@ -69,6 +71,7 @@ def test_ctrl_c_ends_many_seeds_at_once_too() -> None:
                 os.killpg(many.pid, signal.SIGKILL)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("before", ["", SECOND_PROCESS_IS_LATE], ids=["at work", "one still starting"])
 def test_its_processes_end_also_when_it_is_killed(before: str) -> None:
     command = [sys.executable, "-c", before + MANY_SEEDS]

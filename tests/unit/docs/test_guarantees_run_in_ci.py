@@ -1,26 +1,17 @@
 """Every guarantee cites a test that CI runs, so a change that breaks a guarantee cannot land."""
 
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
+from tiers import Tier
+from tiers.collection import collect
 
 ROOT = Path(__file__).parents[3]
 CITED = re.compile(r"`((?:test|testFuzz|invariant)_\w+|Test\w+)`")
 SOLIDITY_TEST = re.compile(r"\bfunction\s+((?:test|testFuzz|invariant)_\w+)\s*\(")
-SUITES = ("test", "test-slow", "test-containers")
-"""The make targets that together run every test without the `soak` mark."""
-
-
-def collect(*arguments: str) -> list[str]:
-    """Return the IDs of the tests that pytest selects."""
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider", *arguments]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.returncode in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED), done.stdout
-    return [line for line in done.stdout.splitlines() if line.startswith("tests/") and "::" in line]
 
 
 def guarantees(page: str) -> Iterator[str]:
@@ -38,9 +29,11 @@ def untested(page: str, run_in_ci: set[str]) -> list[str]:
     return [text for text in guarantees(page) if run_in_ci.isdisjoint(CITED.findall(text))]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_every_guarantee_cites_a_test_that_ci_runs() -> None:
-    python = {name for test in collect("-m", "not soak") for name in test.partition("[")[0].split("::")[1:]}
+    python = {
+        name for test in collect(ROOT, "-m", "not soak") for name in test.partition("[")[0].split("::")[1:]
+    }
     solidity = {
         name
         for source in (ROOT / "contracts" / "test").rglob("*.t.sol")
@@ -61,7 +54,12 @@ def test_a_guarantee_without_a_test_in_ci_is_reported() -> None:
 
 def test_ci_runs_every_suite_without_a_filter() -> None:
     script = (ROOT / ".ci" / "run").read_text("utf-8")
-    assert {f"make {suite}" for suite in SUITES} <= set(script.splitlines())
+    everything = script.partition("everything() {")[2].partition("\n}")[0]
+    first, *others, last = re.findall(r"^ +make (\S+)", everything, re.MULTILINE)
+    assert (first, last) == ("test", "test-report")
+    assert set(others) == {f"test-{tier}" for tier in Tier if tier != Tier.QUICK}
+    jobs = yaml.safe_load((ROOT / ".github" / "workflows" / "ci.yml").read_bytes())["jobs"]
+    assert set(jobs["tier"]["strategy"]["matrix"]["tier"]) == {"lint", *Tier}
     assert not re.search(r"(-m|-k|--deselect|--ignore) ", "".join(re.findall(r"PYTEST\w*=.*", script)))
 
 

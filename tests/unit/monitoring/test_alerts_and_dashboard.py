@@ -79,6 +79,7 @@ def test_every_alert_is_tested() -> None:
     assert fired == {rule["alert"] for rule in rules()}
 
 
+@pytest.mark.processes
 def test_alerts_fire_when_they_should_and_not_before() -> None:
     ran = subprocess.run(
         (*require(PROMTOOL), "test", "rules", "alerts_test.yaml"),
@@ -90,6 +91,7 @@ def test_alerts_fire_when_they_should_and_not_before() -> None:
     assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
+@pytest.mark.processes
 def test_prometheus_understands_every_expression_of_the_dashboard(tmp_path: Path) -> None:
     asked = [one.replace("$__rate_interval", "1m").replace("$instance", ".*") for one in expressions()]
     recorded = [{"record": f"panel:{number}", "expr": one} for number, one in enumerate(asked)]

@@ -64,6 +64,7 @@ def check(tmp_path: Path) -> Check:
     return run
 
 
+@pytest.mark.processes
 def test_no_figure_looks_healthy_when_every_node_is_down(check: Check) -> None:
     series: dict[str, float | str] = {f"up{{{node}}}": "1 1 1 0 0 0" for node in (ONE, LEADER)}
     series[f'hourglass_agent_check_passes{{{ONE}, check="bus"}}'] = "1 1 1 stale"
@@ -72,6 +73,7 @@ def test_no_figure_looks_healthy_when_every_node_is_down(check: Check) -> None:
     check(series, {title: {} for title in STATS} | shown)
 
 
+@pytest.mark.processes
 def test_no_figure_is_shown_when_prometheus_knows_no_node(check: Check) -> None:
     other = 'job="database", instance="db"'
     series = {f"up{{{other}}}": 1, f"process_resident_memory_bytes{{{other}}}": 1}
@@ -86,6 +88,7 @@ def test_figure_without_data_is_neither_green_nor_an_old_value(title: str) -> No
     assert mapping["options"]["result"]["color"] in ("red", "text")
 
 
+@pytest.mark.processes
 def test_nodes_are_shown_as_ready_not_ready_or_down(check: Check) -> None:
     series = {f"up{{{node}}}": int(node != BACKUP) for node in (ONE, TWO, LEADER, BACKUP)}
     for node, name in ((node, name) for node in (ONE, TWO) for name in ("bus", "chain")):
@@ -96,6 +99,7 @@ def test_nodes_are_shown_as_ready_not_ready_or_down(check: Check) -> None:
     check(series, {"Nodes": states} | {title: {"": count} for title, count in counts.items()})
 
 
+@pytest.mark.processes
 def test_healthy_nodes_show_zero_problems(check: Check) -> None:
     series = {f"up{{{ONE}}}": 1, f'hourglass_agent_check_passes{{{ONE}, check="bus"}}': 1}
     series |= {f"hourglass_agent_build_info{{{ONE}}}": 1, f"hourglass_aggregator_build_info{{{LEADER}}}": 1}
@@ -103,6 +107,7 @@ def test_healthy_nodes_show_zero_problems(check: Check) -> None:
     check(series, {title: {"": 0} for title in (*zero, "Releases awaiting review")})
 
 
+@pytest.mark.processes
 def test_releases_and_sandboxes_are_shown_by_project(check: Check) -> None:
     workers = f'{{{ONE}, creator="{ALICE}", process="workers"}}'
     series: dict[str, float | str] = {
@@ -135,6 +140,7 @@ def test_releases_and_sandboxes_are_shown_by_project(check: Check) -> None:
     check(series, shown)
 
 
+@pytest.mark.processes
 def test_legends_have_names_or_else_short_ids(check: Check) -> None:
     series: dict[str, float] = {
         f'hourglass_agent_stream_info{{{ONE}, workflow="{ORACLE}", name="price"}}': 1,

@@ -93,6 +93,7 @@ async def test_traces_are_redacted() -> None:
         assert [span.attributes["cause"] for span in collector.spans] == [REDACTED]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("stream", ["pipe", "terminal"])
 async def test_logs_errors_and_tracebacks_of_a_node_are_redacted(tmp_path: Path, stream: str) -> None:
     settings = tmp_path / "aggregator.yaml"

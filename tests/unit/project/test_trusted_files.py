@@ -101,7 +101,7 @@ def test_a_service_may_run_as_another_user_than_its_code_and_addresses_belong_to
     assert str(load_file(code).vault) == VAULT
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can give a file to another user")
+@pytest.mark.root
 def test_parent_project_file_owned_by_another_user_is_rejected(code: Path) -> None:
     said = code.parents[1] / "hourglass.yaml"
     os.chown(said, 12_345, 12_345)

@@ -115,6 +115,7 @@ def test_a_file_named_like_a_library_does_not_take_its_place(tmp_path: Path) -> 
     assert colorsys.rgb_to_hls(0, 0, 0) == (0, 0, 0)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("spec", "line", "marked"),
     [
@@ -172,6 +173,7 @@ a.task(double), b.task(double)
 """
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("loader", ["load_workflow", "load_for_handlers"])
 @pytest.mark.parametrize(
     ("files", "specs"),

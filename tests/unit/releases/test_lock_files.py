@@ -229,12 +229,14 @@ def test_requirements_take_precedence_and_uv_lock_names_the_index(
     assert find_index(tmp_path) == "https://own.example/simple"
 
 
+@pytest.mark.processes
 def test_gitignore_counts_before_the_repository_exists(tmp_path: Path) -> None:
     (tmp_path / ".gitignore").write_text("# private\n*.yaml\n!hourglass.yaml\ndumps/\n")
     paths = ["dumps/a.csv", "hourglass.yaml", "local.yaml", "workflow.py"]
     assert ignored_by_git(tmp_path, paths) == ["dumps/a.csv", "local.yaml"]
 
 
+@pytest.mark.processes
 def test_bundled_file_of_a_submodule_hides_no_ignored_file(tmp_path: Path) -> None:
     (project := tmp_path / "project").mkdir()
     (tmp_path / ".gitignore").write_text("private.json\n")

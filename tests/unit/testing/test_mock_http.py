@@ -112,6 +112,7 @@ def test_context_in_another_process_has_no_http() -> None:
         _ = copy.http
 
 
+@pytest.mark.processes
 def test_defining_a_workflow_does_not_import_httpx() -> None:
     code = "import sys; from hourglass import Workflow; sys.exit('httpx' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 
+import pytest
 from eth_hash.auto import keccak
 
 from hourglass.workflow.starting_event import EVENT_PAYLOAD_PREFIX, PHASE_COMPLETED_TOPIC
@@ -17,6 +18,7 @@ def test_each_is_the_hash_of_its_text() -> None:
     assert keccak(event) == PHASE_COMPLETED_TOPIC
 
 
+@pytest.mark.processes
 def test_authors_import_no_keccak() -> None:
     code = "import sys, hourglass; sys.exit('eth_hash' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

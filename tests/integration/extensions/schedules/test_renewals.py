@@ -67,6 +67,9 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
 
+pytestmark = pytest.mark.processes
+
+
 DESTINATION = 8_453
 LATEST = encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)
 PRICE = build_phase_definition(
@@ -219,7 +222,6 @@ def fast_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(renewal_job, "SPONSOR_POLL_S", 0.5)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
 async def test_aggregators_replace_each_rejected_stream_once(tmp_path: Path, scans: list[Any]) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
@@ -337,7 +339,6 @@ async def test_a_renewal_account_pays_once_for_each_stream_and_table(tmp_path: P
         assert await refusal(original) == "NotRenewable"
 
 
-@pytest.mark.slow
 async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def all_are_live(_: StreamMover, payloads: set[bytes], timeout_s: float) -> set[bytes]:
         return payloads  # No operators run here.
@@ -369,7 +370,6 @@ async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest
         assert await renew(new), "the account also covers the new version"
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
 async def test_both_operator_sets_of_a_workflow_are_replaced(tmp_path: Path) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
@@ -426,7 +426,6 @@ async def test_both_operator_sets_of_a_workflow_are_replaced(tmp_path: Path) -> 
         assert "NoNewerTable" in answer.detail
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
 async def test_an_old_version_does_not_hide_the_rejection_of_the_latest(tmp_path: Path) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
@@ -447,7 +446,6 @@ async def test_an_old_version_does_not_hide_the_rejection_of_the_latest(tmp_path
         assert not await node.streams.is_renewal_account(world.account(BOB).address, replacement.initiator)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
 async def test_an_old_version_under_the_latest_table_does_not_block_the_replacement(tmp_path: Path) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
@@ -467,7 +465,6 @@ async def test_an_old_version_under_the_latest_table_does_not_block_the_replacem
         assert (await world.home.workflow(replacement.workflow_id)).version == 2
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
 async def test_a_revoked_starters_execution_hides_no_rejection(tmp_path: Path, scans: list[Any]) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
@@ -498,7 +495,6 @@ async def test_a_revoked_starters_execution_hides_no_rejection(tmp_path: Path, s
         await eventually(lambda: len(replacements(node, account)) == 1 and not warns())
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
 async def test_a_small_daily_limit_causes_no_batch_of_reverts(tmp_path: Path, scans: list[Any]) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
@@ -539,7 +535,6 @@ async def test_a_small_daily_limit_causes_no_batch_of_reverts(tmp_path: Path, sc
         assert statuses.count(0) <= 1
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("fast_checks")
 async def test_a_backup_does_not_race_a_leader_that_renews_one_stream_after_another(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scans: list[Any]
@@ -589,7 +584,6 @@ for workflow in (first, second):
 """
 
 
-@pytest.mark.slow
 async def test_a_release_pays_the_renewal_deposit_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -612,7 +606,6 @@ async def test_a_release_pays_the_renewal_deposit_once(
         assert (await world.renewal_account(ALICE)).balance_wei == 10**18
 
 
-@pytest.mark.slow
 async def test_a_policy_that_does_not_list_the_account_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

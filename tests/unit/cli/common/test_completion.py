@@ -41,6 +41,7 @@ def near(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("words", "offered"),
     [
@@ -63,6 +64,7 @@ def test_the_shell_completes_what_is_known_near_by_and_is_silent_about_the_rest(
     assert completed(*words, cwd=near) == offered
 
 
+@pytest.mark.processes
 def test_completions_contain_no_shell_metacharacters(near: Path) -> None:
     """Bash inserts what is offered, and zsh evaluates it."""
     names = (
@@ -91,6 +93,7 @@ def test_completions_contain_no_shell_metacharacters(near: Path) -> None:
     ]
 
 
+@pytest.mark.processes
 def test_completion_queries_only_explicit_or_trusted_networks(near: Path) -> None:
     execution = "0x" + "ab" * 32
     with chain_with(execution) as (url, asked):
@@ -130,6 +133,7 @@ def chain_with(execution: str) -> Iterator[tuple[str, list[str]]]:
             server.shutdown()
 
 
+@pytest.mark.processes
 def test_zsh_gets_what_it_evaluates(near: Path) -> None:
     asked = {"_HOURGLASS_COMPLETE": "complete_zsh", "_TYPER_COMPLETE_ARGS": "hourglass status --operator a"}
     answer = subprocess.run(
@@ -147,6 +151,7 @@ def test_zsh_gets_what_it_evaluates(near: Path) -> None:
     assert answer.stdout.strip() == """_arguments '*: :(("anna"))'"""
 
 
+@pytest.mark.processes
 def test_no_command_that_is_completed_often_waits_for_slow_libraries() -> None:
     script = (
         "import json, sys, typer.main; from hourglass.cli.app import app;"

@@ -91,6 +91,7 @@ main()
 """
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("command", ["sim", "bench"])
 def test_missing_devtools_is_a_usage_error(command: str) -> None:
     ended = subprocess.run(

@@ -108,6 +108,7 @@ def test_no_text_of_others_is_an_order_to_the_terminal(capsys: pytest.CaptureFix
     assert capsys.readouterr().out.count("a\N{REPLACEMENT CHARACTER}[2Jb") == 4
 
 
+@pytest.mark.processes
 def test_what_another_program_reads_is_not_cut_to_the_width_of_a_terminal() -> None:
     script = (
         "from hourglass.cli.common.output import *\n"

@@ -78,6 +78,7 @@ def test_a_pipe_sees_nothing(monkeypatch: pytest.MonkeyPatch, screen: Screen) ->
     assert screen.getvalue() == ""
 
 
+@pytest.mark.processes
 def test_a_command_shows_it_on_the_terminal_and_writes_json_that_nothing_disturbs(tmp_path: Path) -> None:
     (tmp_path / "password").write_text("correct horse")
     (tmp_path / "password").chmod(0o600)

@@ -148,6 +148,7 @@ async def test_a_node_that_finishes_is_cancelled_when_its_time_is_up_or_when_tol
     assert cancelled == [True]
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="this system has no disk that is always full")
 def test_a_node_works_also_if_it_cannot_say_that_it_is_ready() -> None:
     script = "import sys; from hourglass.cli.common.signals import print_ready; print_ready(9000); "

@@ -58,6 +58,7 @@ def logged_lines(file: Path, journal: Path) -> list[str]:
     return file.read_text().splitlines()
 
 
+@pytest.mark.processes
 def test_every_line_in_the_journal_has_its_levels_priority(tmp_path: Path) -> None:
     lines = logged_lines(tmp_path / "log", journal=tmp_path / "log")
     assert [line[:3] for line in lines[:6]] == ["<6>", "<4>", "<3>", "<4>", "<3>", "<3>"]
@@ -65,6 +66,7 @@ def test_every_line_in_the_journal_has_its_levels_priority(tmp_path: Path) -> No
     assert json.loads(lines[0][3:])["event"] == "up"
 
 
+@pytest.mark.processes
 def test_redirected_log_has_no_priorities(tmp_path: Path) -> None:
     lines = logged_lines(tmp_path / "log", journal=tmp_path)
     assert json.loads(lines[0])["event"] == "up"

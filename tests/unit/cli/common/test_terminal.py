@@ -49,6 +49,7 @@ def test_text_like_markup_is_shown_as_it_is(capsys: pytest.CaptureFixture[str]) 
     assert capsys.readouterr().out == "a mistake[/b]\n"
 
 
+@pytest.mark.processes
 def test_nor_is_it_in_a_node_s_log() -> None:
     ours, its = pty.openpty()
     with os.fdopen(ours, "rb", buffering=0) as terminal:
@@ -58,6 +59,7 @@ def test_nor_is_it_in_a_node_s_log() -> None:
     assert "a\N{REPLACEMENT CHARACTER}[2Jb".encode() in line
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("encoding", ["ascii", "cp1252"])
 def test_a_terminal_that_lacks_a_character_shows_a_similar_one(encoding: str) -> None:
     told = subprocess.run(

@@ -29,6 +29,7 @@ CALLS = [
 ]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("script", "arguments", "expected"), CALLS)
 def test_a_script_passes_devkits_arguments_to_a_command_that_accepts_them(
     script: str, arguments: list[str], expected: dict[str, str], tmp_path_factory: pytest.TempPathFactory

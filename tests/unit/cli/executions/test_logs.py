@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from waiting import TIMEOUT_S
 
 TALKER = """
@@ -24,6 +25,7 @@ print("went on")
 """
 
 
+@pytest.mark.processes
 def test_a_full_disk_under_its_log_does_not_end_a_node(tmp_path: Path) -> None:
     path = tmp_path / "log.jsonl"
     with path.open("wb") as file:

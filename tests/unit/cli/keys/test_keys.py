@@ -365,6 +365,7 @@ def test_no_command_prints_a_secret() -> None:
         assert secret not in shown
 
 
+@pytest.mark.processes
 def test_where_a_password_would_be_seen_none_is_asked_for() -> None:
     command = [sys.executable, "-m", "hourglass.cli", "keys", "new", "key.json"]
     result = subprocess.run(

@@ -33,6 +33,7 @@ def test_a_set_that_an_option_names_is_one_that_a_workflow_uses() -> None:
         require_known_operator_sets(plan, (), {99: (5,)})
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("command", ["dev", "demo"])
 def test_nodes_code_is_being_read_before_the_command_loads_much_itself(command: str) -> None:
     code = f"import sys, hourglass.cli.local.{command}; print({{'aiohttp', 'eth_abi', 'pydantic'}} & {{*sys.modules}})"

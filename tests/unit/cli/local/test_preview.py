@@ -4,7 +4,7 @@ import pytest
 
 from hourglass.cli.local.preview import call_in_child
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+pytestmark = [pytest.mark.processes, pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")]
 
 
 def test_the_result_arrives_without_the_side_effects() -> None:

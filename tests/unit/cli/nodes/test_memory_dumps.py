@@ -16,6 +16,7 @@ print(subprocess.run([sys.executable, "-c", "print('alive')"], capture_output=Tr
 """
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux can be asked")
 def test_no_core_is_dumped_nobody_else_reads_it_and_children_run_all_the_same() -> None:
     done = subprocess.run(

@@ -99,6 +99,7 @@ def test_one_by_one_only_what_lowers_a_score_is_listed(
     assert {one["standing"] for one in listed} == {"refused", "silent"}
 
 
+@pytest.mark.processes
 def test_of_several_records_the_one_that_is_none_is_named(tmp_path: Path) -> None:
     chain = {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": str(MACHINE)}
     (tmp_path / "network.yaml").write_text(json.dumps({"chain": chain}))
