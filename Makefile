@@ -8,7 +8,7 @@ OPTIMIZED_PYTHON = $(shell for python in python3 /usr/bin/python3; do $$python -
 endif
 BIN := .venv/bin
 CORES = $(shell nproc 2> /dev/null || getconf _NPROCESSORS_ONLN)
-# Integration tests often wait for their servers.
+# One more worker keeps the cores busy while a test waits for a server or the disk.
 WORKERS = $$(($(CORES) + 1))
 MYPY_CACHE = $${MYPY_CACHE_DIR:-.mypy_cache}
 # uv is ten times faster than pip but ignores pip's settings, so fall back to pip if only those configure a package
@@ -29,8 +29,8 @@ demo: .setup/run .setup/chain ## Run a workflow on a local network of five opera
 dev: .setup/run .setup/chain ## Keep a local network running
 	@$(BIN)/hourglass dev
 
-test: .setup/dev .setup/chain ## Run the quick tier: the tests that start no process, and a few live networks
-	$(BIN)/pytest --tier quick -n $(CORES) --dist worksteal $(PYTEST)
+test: .setup/dev .setup/chain ## Run the quick tier: the tests that start no process, and a few runs on a live network
+	$(BIN)/pytest --tier quick -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST)
 
 test-integration: ## Run the tests that start processes, such as anvil, NATS, forge or a browser
 	+@$(MAKE) --no-print-directory -j 4 ready

@@ -17,7 +17,7 @@ from waiting import TIMEOUT_S
 from hourglass.bls.curve import FIELD_MODULUS
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 
-BACKEND = default_backend()
+MCL = default_backend()
 HELD_S = 30.0
 API_KEY = "0193-api-key-of-this-test"
 PASSWORD = "p@$$w0rd of the key"
@@ -68,12 +68,12 @@ class Cerberus:
             self.stopping.wait(HELD_S)
         if self.answer is not None:
             return self.answer(request[2])
-        return response(sign(self.secret, request[2], BACKEND).to_bytes())
+        return response(sign(self.secret, request[2], MCL).to_bytes())
 
     @property
     def key_id(self) -> str:
         """X, and the larger of the two roots of Y marked with 0b11 on top, the smaller with 0b10."""
-        point = self.secret.public_key(BACKEND).g1
+        point = self.secret.public_key(MCL).g1
         mark = 0b11 if 2 * point.y > FIELD_MODULUS else 0b10
         return f"{point.x | mark << 254:064x}"
 

@@ -41,6 +41,7 @@ def test_a_key_of_cerberus_own_tests_opens_too() -> None:
     assert secret.scalar == int(keystore["scalar"], 16)
 
 
+@pytest.mark.slow
 def test_a_wrong_password_and_another_public_key_are_refused() -> None:
     case = KEYSTORES[2]
     with pytest.raises(ConfigError, match="password is wrong") as caught:

@@ -22,7 +22,6 @@ async def waiting_transactions(play: LocalNetworkDriver) -> int:
     return int((await play.network.anvil.request("txpool_status"))["pending"], 16)
 
 
-@pytest.mark.smoke
 async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(start: Start) -> None:
     async with serve_prices(FEED_SEED) as feed:
         play = await start(WORKFLOW, specs={5: BROKEN}, price_feed=feed, block_s=3_600)

@@ -59,6 +59,7 @@ def test_node_crash_at_any_fault_point_loses_no_work(seed: int, node: str, step:
         survives_a_death(seed, FaultPoint(node, step, passage))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", AGGREGATORS)
 def test_an_aggregator_that_dies_as_it_sends_starts_what_is_due_once(name: str) -> None:
     points = sendings(name)

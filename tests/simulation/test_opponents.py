@@ -47,6 +47,7 @@ def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
     assert any("never started an execution for the event" in one for one in simulate(early, seed).violations)
 
 
+@pytest.mark.slow
 def test_a_stranger_s_result_that_a_contract_acts_on_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery_rules, "_check_cre_receiver_rules", lambda *_: None)
     violations = simulate(plan(FaultKind.STRANGERS_RESULTS), 1).violations

@@ -26,6 +26,7 @@ def test_every_result_takes_effect_there_once(seed: int) -> None:
     assert found.counts.delivered_cross_chain > 0
 
 
+@pytest.mark.slow
 def test_operators_who_believed_the_aggregator_would_be_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def believing(state: ContractState, consumers: Mapping[Any, Any], data: bytes) -> bytes:
         """`Reports`, if it did not look at the phase."""

@@ -210,6 +210,7 @@ def test_also_in_other_processes_with_other_hash_seeds() -> None:
     assert digests == {simulate(SMALL, 17).trace_digest + "\n"}
 
 
+@pytest.mark.slow
 def test_leaving_a_fault_out_moves_no_other() -> None:
     faults = brief_outcome(5).faults
     kept = tuple(fault for fault in faults if fault.number % 2)
@@ -316,6 +317,7 @@ def test_the_command_runs_many_seeds_and_faults_by_name() -> None:
     assert "earthquake" in said
 
 
+@pytest.mark.slow
 def test_the_report_names_what_happened() -> None:
     tally = CampaignTotals()
     tally.add(brief_outcome(3))

@@ -233,6 +233,7 @@ def test_an_agent_ignores_a_stream_that_ended_or_that_nobody_serves(run: Run, se
     run(script, interval_s=2, serves=serves)
 
 
+@pytest.mark.slow
 def test_a_stale_key_is_explained_and_its_name_stays_text(run: Run) -> None:
     async def script(scene: Scene) -> None:
         working = scene.values[0]
@@ -321,6 +322,7 @@ def test_a_key_that_every_operator_drops_is_explained(run: Run) -> None:
     run(script, values=[{"BTC": 10**23, "PEPE": 1}] * 5)
 
 
+@pytest.mark.slow
 def test_a_closed_market_is_idle_until_its_sources_fail(run: Run) -> None:
     async def script(scene: Scene) -> None:
         await asyncio.sleep(3)

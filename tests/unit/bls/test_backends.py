@@ -91,6 +91,7 @@ def test_a_signature_verifies_and_every_change_of_it_does_not(backend: Backend) 
     assert not verify(G2_IDENTITY, DIGEST, G1_IDENTITY, backend)
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(st.lists(scalars, min_size=1, max_size=5, unique=True), digests)
 def test_a_sum_of_signatures_verifies_under_the_sum_of_keys(values: list[int], digest: bytes) -> None:

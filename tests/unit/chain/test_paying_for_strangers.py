@@ -160,6 +160,7 @@ def test_a_reorg_counts_nothing_twice(sent: list[TransactionCause], depth: int) 
     played(scenario, 100 * OFFERED)
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(st.floats(0.1, 9.0), st.sampled_from(["mine", "drop", "intrude", "reorg", 1, 4, 30])),

@@ -342,6 +342,7 @@ def test_it_goes_on_as_it_pays_and_a_creator_s_own_is_served_as_before() -> None
 # ── Executions that fail ──────────────────────────────────────────────────────────────────────────────
 
 
+@pytest.mark.slow
 def test_an_event_whose_execution_may_fail_is_looked_at_until_another_is_started() -> None:
     one = for_events(numbered(1))
     (event,) = events(one.schedule, 1)
