@@ -2,6 +2,7 @@
 
 import gc
 import signal
+import sys
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -44,6 +45,7 @@ def pytest_collection() -> Iterator[None]:
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(10_000)  # With the default of 700, collections take 4 % of a simulation's time.
         gc.enable()
 
 
@@ -95,6 +97,17 @@ def _trusting_nothing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None
     with pytest.MonkeyPatch.context() as patched:
         patched.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("settings")))
         yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _own_imports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Forget the projects that a file's tests have loaded, whose module names a later file may use too."""
+    path, earlier, temporary = [*sys.path], {*sys.modules}, str(tmp_path_factory.getbasetemp())
+    yield
+    sys.path[:] = [entry for entry in sys.path if entry in path or not entry.startswith(temporary)]
+    for name in sys.modules.keys() - earlier:
+        if str(getattr(sys.modules[name], "__file__", "")).startswith(temporary):
+            del sys.modules[name]
 
 
 @pytest.fixture(autouse=True)
