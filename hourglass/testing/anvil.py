@@ -2,12 +2,14 @@
 
 import asyncio
 import gzip
+import math
 import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from time import monotonic
 
 from hourglass.chain.anvil.process import AnvilProcess, anvil_command
 from hourglass.chain.endpoints.http import open_rpc
@@ -25,6 +27,8 @@ class Anvil(DevelopmentChain):
     state_folder: Path
     """The folder in which anvil stores the states of old blocks. It is deleted on exit, which anvil does not do."""
     _process: AnvilProcess
+    _clock_offset_s: float = field(default=0, init=False)
+    """The chain's time minus the monotonic clock, as of the latest `save_and_stop`."""
 
     @classmethod
     @asynccontextmanager
@@ -46,20 +50,19 @@ class Anvil(DevelopmentChain):
         arguments = [*await anvil_command(chain_id)]
         if block_time is not None:
             arguments += ["--block-time", str(block_time), "--mixed-mining"]
-        if genesis_timestamp is not None:
-            arguments += ["--timestamp", str(genesis_timestamp)]
         if ipc is not None:
             arguments += ["--ipc", str(ipc)]
+        clock = () if genesis_timestamp is None else ("--timestamp", str(genesis_timestamp))
         async with AsyncExitStack() as stack:
             state_folder = stack.enter_context(_create_state_folder())
             arguments += ["--cache-path", state_folder, *extra_arguments]
-            process = await AnvilProcess.start(tuple(arguments), "--port", str(port or 0))
+            process = await AnvilProcess.start(tuple(arguments), "--port", str(port or 0), *clock)
             stack.push_async_callback(process.stop)
             rpc = await stack.enter_async_context(open_rpc(f"http://{process.address}", RPC_TIMEOUT_S))
             anvil = cls(rpc.url, chain_id, process.accounts, rpc, Path(state_folder), process)
             # Disable per-request logging, since the output is discarded.
             await anvil.request("anvil_setLoggingEnabled", False)
-            # `up` may have replaced the process by the time the context exits.
+            # A restart may have replaced the process by the time the context exits.
             stack.push_async_callback(lambda: anvil._process.stop())
             yield anvil
 
@@ -75,19 +78,27 @@ class Anvil(DevelopmentChain):
         # A transaction mined during the dump would appear in the state but in no block.
         await self.request("evm_setIntervalMining", 0)
         await self.mine()
+        self._clock_offset_s = await self.block_timestamp() - monotonic()
         dumped = bytes.fromhex((await self.request("anvil_dumpState"))[2:])
         await asyncio.to_thread(lambda: state.write_bytes(gzip.decompress(dumped)))
         await self._process.stop()
 
     async def restart_from_state(self, state: Path) -> None:
-        """Restart anvil from a saved state file. The restored blocks can no longer be reorged.
+        """Restart anvil from the file that `save_and_stop` wrote. The restored blocks can no longer be reorged.
 
-        Raises ConfigError if anvil does not start.
+        The chain keeps its block time, and its clock includes the downtime. Raises ConfigError if anvil does not start.
         """
-        port = self._process.address.rpartition(":")[2]
+        port, began = self._process.address.rpartition(":")[2], monotonic()
+        # anvil does not save its clock. A request to set it could arrive after the first transaction.
+        now = math.ceil(began + self._clock_offset_s)
         self._process = await AnvilProcess.start(
-            self._process.arguments, "--port", port, "--load-state", str(state)
+            self._process.arguments, "--port", port, "--load-state", str(state), "--timestamp", str(now)
         )
+        # The clock starts only after anvil has read the file.
+        await self.request("evm_increaseTime", int(monotonic() - began))
+        if self.block_s:
+            # `run_interval_mining` mines at fractional intervals itself.
+            await self.request("evm_setIntervalMining", 0 if self.block_s % 1 else int(self.block_s))
 
 
 def _create_state_folder() -> TemporaryDirectory[str]:

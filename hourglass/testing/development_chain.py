@@ -73,6 +73,16 @@ class DevelopmentChain:
         except RpcRefusedError as error:
             raise ChainError(Reason.TRANSACTION_FAILED, f"{method}: {error}") from error
 
+    async def block_timestamp(self, tag: str = "latest") -> int:
+        """Return a block's timestamp. That of the `pending` block is the chain's current time."""
+        return int((await self.request("eth_getBlockByNumber", tag, False))["timestamp"], 16)
+
+    async def copy_from(self, source: "DevelopmentChain") -> None:
+        """Load another chain's blocks and state, and continue from its current time."""
+        await self.request("anvil_loadState", await source.request("anvil_dumpState"))
+        # anvil keeps its own clock, so the next block could be older than its parent.
+        await self.request("evm_setTime", await source.block_timestamp("pending"))
+
     async def increase_time(self, seconds: int) -> None:
         """Mine a block whose timestamp is `seconds` after the head block's."""
         head = await self.request("eth_getBlockByNumber", "latest", False)
@@ -179,16 +189,12 @@ MAX_IDLE_BATCHES = 10
 
 async def follow_clock(chain: DevelopmentChain, source: DevelopmentChain) -> None:
     """Mine blocks until cancelled, so that `chain` gets a block after each of the source chain's, even after a jump."""
-
-    async def head_time(of: DevelopmentChain) -> int:
-        return int((await of.request("eth_getBlockByNumber", "latest", False))["timestamp"], 16)
-
     while True:
         await asyncio.sleep(MINING_POLL_S)
         with suppress(ChainError):  # a test may have stopped a chain for a while
-            if await head_time(chain) <= (target := await head_time(source)):
+            if await chain.block_timestamp() <= (target := await source.block_timestamp()):
                 await chain.mine()
-                if await head_time(chain) < target:
+                if await chain.block_timestamp() < target:
                     await chain.mine_at(target)
 
 

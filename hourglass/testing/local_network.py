@@ -264,7 +264,7 @@ async def start_local(
             await prepare(network)
         for other in network.read_chains:
             # The copy has the project's mock contracts at the same addresses.
-            await other.request("anvil_loadState", await anvil.request("anvil_dumpState"))
+            await other.copy_from(anvil)
         for other in (*network.read_chains, *(() if network.second is None else (network.second.anvil,))):
             if other.chain_id in plan.declared_chains:
                 stack.callback(asyncio.create_task(follow_clock(other, anvil)).cancel)

@@ -65,7 +65,7 @@ async def start_destination_chain(
     reports = script.deploy("Reports", str(deployment.state_machine), str(deployment.deliveries))
     await script.run()
     async with Anvil.start(chain_id=first.chain_id + 1) as anvil:
-        await anvil.request("anvil_loadState", await first.request("anvil_dumpState"))
+        await anvil.copy_from(first)
         avs, number = deployment.operator_set_id(operator_set)
         verifier = deployment.ecdsa_table if is_ecdsa else deployment.operator_table
         verifier_arguments = str(verifier), is_ecdsa, (str(avs), number), THRESHOLD

@@ -87,7 +87,7 @@ async def chains(tmp_path: Path) -> AsyncIterator[TwoChains]:
         source, admin = await Transported.deploy(here), here.accounts[0]
         await source.set_members([Member(operator(number), (10,), key) for number, key in keys(2).items()])
         await source.transport(STALENESS_S)
-        await there.request("anvil_loadState", await here.request("anvil_dumpState"))
+        await there.copy_from(here)
         home = await stack.enter_async_context(source.chain())
         deliveries = await deploy(home, admin, "Deliveries", str(source.machine))
         reports = await deploy(home, admin, "Reports", str(source.machine), str(deliveries))

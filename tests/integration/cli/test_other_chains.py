@@ -75,7 +75,7 @@ async def test_a_network_gets_another_chain_command_by_command(
         (tmp_path / "after.py").write_text(WORKFLOW)
         after = await ask(network, "workflow", "register", str(tmp_path / "after.py"))
         # The other chain has all that is here, and so a state machine with this workflow.
-        await there.request("anvil_loadState", await home.request("anvil_dumpState"))
+        await there.copy_from(home)
         takes = "deploy", "remote-deliveries", there.rpc_url, "--operator-set", OWN_SET
         with pytest.raises(ConfigError, match="run `hourglass deploy reports` first"):
             await ask(network, *takes)

@@ -1,7 +1,8 @@
 """The local chain can be ended and started again, and goes on from where it was."""
 
 import asyncio
-from contextlib import suppress
+import time
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,8 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.nats_server import free_port
 
 pytestmark = pytest.mark.processes
+
+DAY_S = 86_400
 
 
 async def test_a_chain_that_was_ended_goes_on_with_the_same_blocks(tmp_path: Path) -> None:
@@ -25,6 +28,53 @@ async def test_a_chain_that_was_ended_goes_on_with_the_same_blocks(tmp_path: Pat
         await anvil.mine()
         following = await anvil.request("eth_getBlockByNumber", hex(int(before["number"], 16) + 1), False)
         assert following["parentHash"] == before["hash"]
+
+
+@pytest.mark.parametrize("genesis", [None, 10**9])
+@pytest.mark.parametrize("event", ["restart", "copy", "reorg", "revert"])
+async def test_an_advanced_clock_continues_after(event: str, genesis: int | None, tmp_path: Path) -> None:
+    """If time ran backwards, agents would refuse new phases as older than their journals."""
+    async with AsyncExitStack() as stack:
+        anvil = await stack.enter_async_context(Anvil.start(genesis_timestamp=genesis))
+        await anvil.increase_time(DAY_S)
+        before = await anvil.block_timestamp()
+        match event:
+            case "restart":
+                await anvil.save_and_stop(tmp_path / "chain.json")
+                await anvil.restart_from_state(tmp_path / "chain.json")
+            case "copy":
+                source, anvil = anvil, await stack.enter_async_context(Anvil.start())
+                await anvil.copy_from(source)
+            case "reorg":
+                await anvil.mine(2)
+                await anvil.reorg(2)
+            case "revert":
+                snapshot = await anvil.request("evm_snapshot")
+                await anvil.increase_time(DAY_S)
+                await anvil.request("evm_revert", snapshot)
+        await anvil.mine()
+        assert before <= await anvil.block_timestamp() < before + DAY_S
+
+
+async def test_the_clock_runs_while_the_chain_is_down(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with Anvil.start() as anvil:
+        before = await anvil.block_timestamp()
+        await anvil.save_and_stop(tmp_path / "chain.json")
+        monkeypatch.setattr("hourglass.testing.anvil.monotonic", lambda: time.monotonic() + DAY_S)
+        await anvil.restart_from_state(tmp_path / "chain.json")
+        await anvil.mine()
+        assert before + DAY_S <= await anvil.block_timestamp() < before + 2 * DAY_S
+
+
+async def test_a_restarted_chain_keeps_its_block_time(tmp_path: Path) -> None:
+    async with Anvil.start() as anvil:
+        await anvil.set_interval_mining(12)
+        await anvil.save_and_stop(tmp_path / "chain.json")
+        await anvil.restart_from_state(tmp_path / "chain.json")
+        assert await anvil.request("anvil_getIntervalMining") == 12
+        assert not await anvil.request("anvil_getAutomine")
 
 
 async def test_a_chain_that_ends_among_transactions_knows_each_whole_or_not_at_all(tmp_path: Path) -> None:

@@ -137,7 +137,7 @@ async def two_chains(folder: Path) -> AsyncIterator[World]:
         source = await Transported.deploy(here, [here.accounts[who].address for who in AGGREGATORS])
         await source.set_members([Member(operator(number), (10,), key) for number, key in keys(2).items()])
         await source.transport()
-        await there.request("anvil_loadState", await here.request("anvil_dumpState"))
+        await there.copy_from(here)
         destination = Transported(there, source.core, source.verifier, source.machine)
         async with source.chain() as home, destination.chain() as far:
             deliveries = await deploy(home, admin, "Deliveries", str(source.machine))
