@@ -117,7 +117,10 @@ def _decode_int(raw: str) -> int:
 
 def _stake_cells(phase: StatusRow) -> tuple[RenderableType, ...]:
     total = int(phase["total_weights"][0])
-    share = max((int(digest["signed_weights"][0]) for digest in phase["digests"]), default=0) * 100 / total
+    # The displayed value is that of the latest certified tick, while `digests` may already be about the next tick.
+    certified = [tick for tick in (phase.get("ticks") or {}).get("known", ()) if not tick["missed"]]
+    results = certified[-1:] or phase["digests"]
+    share = max((int(result["signed_weights"][0]) for result in results), default=0) * 100 / total
     return ProgressBar(total=100, completed=share, width=BAR_WIDTH), Text(f"{share:.0f} % signed")
 
 
