@@ -255,8 +255,8 @@ def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it
     monkeypatch.setattr(InvariantChecker, "check_new_blocks", stricter)
     # Without schedules it is done a hundred times in half the time.
     plan = replace(BRIEF, faults=BRIEF.faults - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
-    # The seeds before do nothing that it would mind.
-    seed = next(seed for seed in range(10, 200) if not simulate(plan, seed).ok)
+    # Few seeds violate the stricter rule, so the search begins with one that is known to.
+    seed = next(seed for seed in range(52, 250) if not simulate(plan, seed).ok)
     shortened = []
 
     def record(outcome):
