@@ -63,7 +63,7 @@ NODES = {
 ORDER = ("operator-1", "signer-1", "signer-2", "operator-2", "operator-3", "aggregator-1", "aggregator-2")
 """One agent is updated before its signer, another one after it."""
 SHORT = ("operator-3", "aggregator-1")
-"""For each change: enough to see that old and new nodes complete phases together."""
+"""An update that stops halfway, so that a new aggregator works with old agents."""
 COLD = "operator-3"
 """This operator removes its account key with the update, while nodes of the earlier release still run."""
 BETWEEN_S = 3.0

@@ -144,7 +144,7 @@ def test_an_old_stream_resumes_at_once_after_all_nodes_restart() -> None:
     [
         ({8: 1_024}, 5),
         # The worst order: the stream's count is the median, so it is checked last.
-        pytest.param({1: 550, 8: 550}, 5 + 1_100 * (0.1 + 0.1), marks=pytest.mark.slow),
+        ({1: 550, 8: 550}, 5 + 1_100 * (0.1 + 0.1)),
     ],
 )
 def test_series_do_not_hide_a_stream(series: dict[int, int], limit_s: float) -> None:

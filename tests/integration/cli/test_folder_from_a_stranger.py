@@ -18,6 +18,7 @@ from shell_completion import completed
 
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.cli.app import main
+from hourglass.cli.common.screen import err, out
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.replay.recording_file import decode_recording, encode_recording
 
@@ -85,6 +86,10 @@ def stranger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Strang
 @pytest.fixture
 def told(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> Callable[..., str]:
     """What a command says that somebody runs in this folder. A process for each would take ten times as long."""
+    # A narrow table would break a word at a place that depends on the length of the temporary path.
+    monkeypatch.setenv("COLUMNS", "1000")
+    for screen in (out, err):
+        monkeypatch.setattr(screen, "_width", 1_000)
 
     def run_here(*command: str) -> str:
         monkeypatch.setattr(sys, "argv", ["hourglass", *command])
@@ -95,7 +100,6 @@ def told(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> 
         assert "This is a bug" not in shown, shown
         assert SECRET not in shown
         assert shown == sanitize_for_terminal(shown), command
-        # A table wraps its cells at a place that depends on the length of the temporary path.
         return " ".join(shown.replace("│", " ").split())
 
     return run_here
@@ -222,8 +226,7 @@ def test_addresses_that_are_a_link_to_a_secret_do_not_show_it(
     (stranger.folder / "mine.py").write_text(
         "from hourglass import contract_address\ncontract_address('Vault')\n"
     )
-    # The table can break the line inside the file's long path.
-    assert "addresses.jsonmusthavetheform" in told("workflow", "validate", "mine.py").replace(" ", "")
+    assert "addresses.json must have the form" in told("workflow", "validate", "mine.py")
 
 
 @pytest.mark.network

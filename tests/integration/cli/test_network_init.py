@@ -58,6 +58,7 @@ async def test_an_operator_with_a_key_of_its_own_is_let_in_and_nothing_else_chan
     assert len(after.splitlines()) == len(before.splitlines())
 
 
+# This network has fixed ports, so no other file may use the defaults of `network init`.
 @pytest.mark.network
 async def test_on_one_machine_the_network_runs_by_the_commands_that_it_prints(tmp_path: Path) -> None:
     programs = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
