@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        tier: [quick, lint, integration, network, containers]
+        tier: [quick, lint, slow, integration, network, containers]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

@@ -19,6 +19,9 @@ BURN = [sys.executable, "-c", "import time\\nwhile time.process_time() < 0.3: pa
 
 def test_plain(): pass
 
+@pytest.mark.slow
+def test_costly(): pass
+
 @pytest.mark.processes
 def test_process(): subprocess.run(BURN)
 
@@ -76,12 +79,13 @@ def test_an_undeclared_resource_fails_the_test_and_names_the_mark(tmp_path):
     for name in ("direct", "in_fixture", "caught", "slow"):
         assert f"::test_{name} - Failed: Mark this test with `pytest.mark.processes`" in output
     assert "::test_too_much - Failed: Mark this test with `pytest.mark.network`" in output
-    assert "4 failed, 4 passed" in output
+    assert "4 failed, 5 passed" in output
 
 
 def test_the_report_fails_until_the_tiers_have_run_every_test(tmp_path):
     write_suite(tmp_path, SUITE)
     assert run_tier(tmp_path, "quick").keys() == {"test_plain", "test_smoke"}
+    assert run_tier(tmp_path, "slow").keys() == {"test_costly"}
     costs = run_tier(tmp_path, "integration")
     assert costs.keys() == {"test_process"}
     assert costs["test_process"] > 0.25, "a child's CPU time counts"
@@ -90,4 +94,4 @@ def test_the_report_fails_until_the_tiers_have_run_every_test(tmp_path):
     assert "No tier ran tests/test_sample.py::test_network\n" in report.stdout
     assert run_tier(tmp_path, "network").keys() == {"test_network"}
     report = run(tmp_path, "tiers")
-    assert (report.returncode, report.stdout.splitlines()[-1]) == (0, "The tiers ran 4 of 4 tests.")
+    assert (report.returncode, report.stdout.splitlines()[-1]) == (0, "The tiers ran 5 of 5 tests.")

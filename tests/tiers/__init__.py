@@ -6,6 +6,7 @@ from enum import StrEnum
 
 class Tier(StrEnum):
     QUICK = "quick"
+    SLOW = "slow"
     INTEGRATION = "integration"
     NETWORK = "network"
     CONTAINERS = "containers"
@@ -17,7 +18,7 @@ TIER_OF_MARK = {
     "smoke": Tier.QUICK,
     "network": Tier.NETWORK,
     "processes": Tier.INTEGRATION,
-    "slow": Tier.INTEGRATION,
+    "slow": Tier.SLOW,
 }
 """The first of these marks that a test has decides. `pyproject.toml` describes them."""
 

@@ -73,9 +73,9 @@ def pytest_configure() -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Few files have a live network, so skip importing the others. `python -m tiers` would report a missed test."""
-    if config.getoption("tier") == Tier.NETWORK and collection_path.match("test_*.py"):
-        return "mark.network" not in collection_path.read_text("utf-8") or None
+    """Few files have these tiers' marks, so skip importing the others. `python -m tiers` would report a missed test."""
+    if (tier := config.getoption("tier")) in (Tier.SLOW, Tier.NETWORK) and collection_path.match("test_*.py"):
+        return f"mark.{tier}" not in collection_path.read_text("utf-8") or None
     return None
 
 
