@@ -4,6 +4,7 @@ Importing structlog is slow, because it also loads rich, pygments and attrs. Mod
 delay the import until the first log line. Modules that only nodes use import structlog directly.
 """
 
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Hashable
@@ -30,8 +31,13 @@ class Logger:
         return structlog.get_logger()
 
     def __getattr__(self, method: str) -> Any:
+        import structlog
+
         while _setup_callbacks:
             _setup_callbacks.pop()()
+        if not structlog.is_configured():
+            # structlog's default is standard output, where a log line would corrupt the program's own results.
+            return getattr(structlog.wrap_logger(structlog.PrintLogger(sys.stderr)), method)
         return getattr(self._get_structlog_logger, method)
 
 
