@@ -20,7 +20,7 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.schedules import build_schedule
 
 KEEPER_PROBABILITY = 0.3
-"""The probability that a simulation without a fee vault has a keeper. The fake schedules cannot pay for streams."""
+"""The probability that a simulation without a fee vault has a keeper."""
 HANDOVER_PROBABILITY = 0.5
 ALARM_COUNTS = (0, 1, 2, 2, 3)
 ALARM_LENGTHS_S = (2, 8, 30, 30, 70)

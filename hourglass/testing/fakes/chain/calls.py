@@ -160,6 +160,10 @@ class CallExecutor(CallState):
                 MeterCall(self).execute(data)
             case CallContract(to=to) if to in (VAULT, self.home.state_machine):
                 perform_fee_call(self, call)
+            case CallContract(to=to, data=data) if to in self.state.models:
+                models = self.state.models
+                changed = models[to].transact(self.state, data, self.sender, self.now, self.gas_price_wei)
+                self.state = replace(self.state, models={**models, **changed})
             case CallContract():
                 pass  # The fake has no code at other addresses, so the call is a no-op.
 

@@ -7,7 +7,7 @@ from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.fees.streams import Bill
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.common.keccak import keccak
-from hourglass.testing.fakes.chain.fee_state import METER, PHASE_FEE_WEI, VAULT, FeeState, StoredDeposit
+from hourglass.testing.fakes.chain.fee_state import METER, VAULT, FeeState, StoredDeposit
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import WorkflowDefinition
@@ -36,8 +36,10 @@ def perform_fee_call(progress: CallState, call: CallContract) -> None:
 
 def quote_execution(fees: FeeState, definition: WorkflowDefinition) -> int:
     """Return the ether that an execution of this workflow must pay."""
-    deposit = fees.rate.deposit_for(definition) if fees.is_installed else 0
-    return deposit and deposit + PHASE_FEE_WEI * len(definition.phases)
+    if not fees.is_installed:
+        return 0
+    deposit = fees.rate.deposit_for(definition)
+    return deposit + (fees.phase_fee_wei if deposit else fees.schedule.phase_fee) * len(definition.phases)
 
 
 def require_vault_for_value(progress: CallState, value_wei: int) -> None:
@@ -65,14 +67,15 @@ def charge_execution(
     due = quote_execution(fees, definition)
     if value_wei < due:
         raise revert_error("FeeNotPaid", due, value_wei)
+    deposit = due and fees.rate.deposit_for(definition)
     if due:
-        deposit = fees.rate.deposit_for(definition)
-        for_gas = deposit - replace(fees.rate, gas_allowance=0).deposit_for(definition)
         progress.fees = replace(
-            fees,
-            bills={**fees.bills, execution: Bill(VAULT, fees.schedule_id, False, 0, fees.rate, for_gas)},
-            deposits={**fees.deposits, execution: StoredDeposit(deposit, due - deposit)},
+            fees, deposits={**fees.deposits, execution: StoredDeposit(deposit, due - deposit)}
         )
+    if deposit:
+        for_gas = deposit - replace(fees.rate, gas_allowance=0).deposit_for(definition)
+        bill = Bill(VAULT, fees.schedule_id, False, 0, fees.rate, for_gas)
+        progress.fees = replace(progress.fees, bills={**fees.bills, execution: bill})
         progress.log("StreamMeter", METER, "BillOpened", executionId=execution, vault=VAULT, deposit=deposit)
     progress.credit(progress.sender, value_wei - due)
 
@@ -98,13 +101,8 @@ def _set_vault(progress: CallState, vault: Address) -> None:
 def _set_schedule(progress: CallState, schedule: FeeSchedule) -> None:
     require_admin(progress, "FEE_MANAGER_ROLE")
     fees = progress.fees
-    if (
-        fees.bills
-        or schedule.workflow_fee
-        or schedule.phase_fee
-        or {schedule.token, schedule.pricer} != {ZERO_ADDRESS}
-    ):
+    if fees.deposits or schedule.workflow_fee or {schedule.token, schedule.pricer} != {ZERO_ADDRESS}:
         raise ValueError(
-            "the in-memory fee vault supports only an ether schedule without fees, set before any bill"
+            "the in-memory fee vault supports only an ether schedule without a workflow fee, set before any payment"
         )
     progress.fees = replace(fees, schedule=schedule, schedule_id=fees.schedule_id + 1)

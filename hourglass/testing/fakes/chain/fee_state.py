@@ -1,6 +1,6 @@
 """State of the fake `StreamFeeVault` and `StreamMeter`.
 
-The fake has one vault, which takes ether and charges only for streams. Its schedule is fixed once a bill exists.
+The fake has one vault, which takes ether. Registrations are free, and its schedule is fixed once an execution has paid.
 """
 
 from collections.abc import Mapping
@@ -20,8 +20,6 @@ from hourglass.workflow.identifiers import (
 
 VAULT, METER = Address(b"\xf5" * ADDRESS_BYTES), Address(b"\xf6" * ADDRESS_BYTES)
 """The addresses of the fake `StreamFeeVault` and `StreamMeter`."""
-PHASE_FEE_WEI = 1
-"""The price of each phase of an execution that pays for a stream. The vault raises a price of zero to this amount."""
 REIMBURSED_GAS = 250_000
 """The gas that is reimbursed for any call, since the fake does not meter gas."""
 ETHER = 10**18
@@ -77,6 +75,11 @@ class FeeState:
     def protocol_recipient(self) -> Address:
         """The account that receives the protocol's share."""
         return self.schedule.protocol_recipient or ZERO_ADDRESS
+
+    @property
+    def phase_fee_wei(self) -> int:
+        """The price of each phase of an execution that pays. With a stream, the vault raises a price of zero to 1."""
+        return max(self.schedule.phase_fee, 1)
 
     def protocol_share(self, amount: int) -> int:
         """Return the protocol's share of a fee."""

@@ -6,6 +6,7 @@ error names and fields.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Protocol
 
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import default_backend
@@ -126,6 +127,8 @@ class ContractState:
     """Pairs of a creator and an account that the creator trusts to start executions."""
     fees: FeeState = field(default_factory=FeeState)
     renewal_accounts: Mapping[Address, StoredRenewalAccount] = field(default_factory=dict)
+    models: Mapping[Address, "ContractModel"] = field(default_factory=dict)
+    """Further contracts that a simulation has deployed."""
 
     def starts_for(self, creator: Address, account: Address) -> bool:
         """Return True if the account is the creator, or a starter that the creator trusts."""
@@ -135,6 +138,20 @@ class ContractState:
         """Return an operator set's table at a reference timestamp, or None."""
         tables = self.tables.get(operator_set, ())
         return next((table for table in tables if table.reference_timestamp == timestamp), None)
+
+
+class ContractModel(Protocol):
+    """An immutable model of a contract with its storage. Both methods raise RevertedError where the contract reverts."""
+
+    def view(self, data: bytes, now: ChainTime) -> bytes:
+        """Return the result of a read."""
+        ...
+
+    def transact(
+        self, state: ContractState, data: bytes, sender: Address, now: ChainTime, gas_price_wei: int
+    ) -> Mapping[Address, "ContractModel"]:
+        """Return the models that a transaction changes."""
+        ...
 
 
 def revert_error(name: str, *fields: object) -> RevertedError:

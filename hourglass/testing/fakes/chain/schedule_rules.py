@@ -1,6 +1,6 @@
 """Rules of the fake `Schedules` contract and its schedules, with the same check order as the real contracts. No I/O.
 
-The fake schedules pay no fees, so they cannot start a stream that the fee vault charges for.
+A fake event schedule pays the fee whoever starts it, whereas the real one makes a third party pay.
 """
 
 from collections.abc import Callable, Mapping
@@ -15,6 +15,7 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.fee_rules import quote_execution, withdraw_credit
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.schedule_state import (
     SCHEDULES,
@@ -116,7 +117,7 @@ class ScheduleCall:
         match function, arguments:
             case "startNow", ():
                 assert isinstance(record.kind, TimedScheduleState)
-                self._log_started(0, self._start_execution(record.kind.schedule.payload), 0)
+                self._log_started(0, *self._start_execution(record.kind.schedule.payload))
             case "setPaused", (is_paused,):
                 if record.is_paused and not is_paused:
                     self._reset_to_next_occurrence()
@@ -169,12 +170,12 @@ class ScheduleCall:
             self.progress.log(
                 "TimedSchedule", self.address, "Skipped", occurrence=found.at, executionId=before
             )
-            self._reimburse_gas()
+            self._settle(0)
             return
         if record.limits.runs != UNLIMITED_RUNS:
             self._update_schedule(limits=replace(record.limits, runs=record.limits.runs - 1))
-        execution_id = self._start_execution(terms.payload)
-        self._log_started(found.at, execution_id, self._reimburse_gas())
+        execution_id, fee = self._start_execution(terms.payload)
+        self._log_started(found.at, execution_id, self._settle(fee))
 
     def _is_running_after_timeouts(self, execution_id: ExecutionId) -> bool:
         """Mark the execution's overdue phases as timed out. Return True if the execution is still running."""
@@ -258,7 +259,7 @@ class ScheduleCall:
         assert event is not None
         if record.is_paused or record.limits.runs == 0:
             raise revert_error("Paused")
-        execution_id = self._start_execution(payload)
+        execution_id, fee = self._start_execution(payload)
         if previous is None:
             latest = EventStartRecord(sender, execution_id, self.progress.now)
         else:
@@ -268,7 +269,7 @@ class ScheduleCall:
                 self._event_schedule_state, begun={**self._event_schedule_state.begun, payload: latest}
             )
         )
-        spent = self._reimburse_gas() if self._is_owner_or_aggregator else 0
+        spent = self._settle(fee) if self._is_owner_or_aggregator else 0
         self._log_started(int.from_bytes(event.transaction_hash, "big"), execution_id, spent)
         return execution_id
 
@@ -284,8 +285,8 @@ class ScheduleCall:
 
     # ── Shared helpers ────────────────────────────────────────────────────────────────────────────────
 
-    def _start_execution(self, payload: bytes) -> ExecutionId:
-        """Start an execution of the latest version of the schedule's workflow."""
+    def _start_execution(self, payload: bytes) -> tuple[ExecutionId, int]:
+        """Start an execution of the latest version of the schedule's workflow. Return its ID and its fee."""
         record, settings = self._schedule, self.progress.home
         version = self.progress.state.versions.get((record.creator, record.workflow), 0)
         if version == 0:
@@ -293,22 +294,31 @@ class ScheduleCall:
         newest = workflow_id(
             settings.chain_id, settings.state_machine, record.creator, record.workflow, version
         )
-        self.perform(self.address, ExecuteWorkflow(newest, payload))
+        fee = quote_execution(self.progress.fees, self.progress.state.workflows[newest].definition)
+        self._pay(fee)
+        self.perform(self.address, ExecuteWorkflow(newest, payload, fee))
         started = next(
             event for event in reversed(self.progress.events) if isinstance(event, WorkflowExecutionStarted)
         )
         if isinstance(record.kind, TimedScheduleState) and record.kind.schedule.overlap is not Overlap.START:
             self._update_schedule(last_execution=started.execution_id)
-        return started.execution_id
+        return started.execution_id, fee
 
-    def _reimburse_gas(self) -> int:
-        """Refund the caller's gas."""
-        price = REIMBURSED_GAS * min(self.progress.gas_price_wei, self._schedule.limits.max_gas_price_wei)
-        self._spend(price)
-        if price > self._schedule.balance_wei:
-            raise revert_error("DepositTooSmall", price, self._schedule.balance_wei)
-        self._update_schedule(balance_wei=self._schedule.balance_wei - price)
-        return price
+    def _settle(self, fee: int) -> int:
+        """Refund the caller's gas. Count the gas and the fee against the daily limit, and return their sum."""
+        gas_wei = REIMBURSED_GAS * min(self.progress.gas_price_wei, self._schedule.limits.max_gas_price_wei)
+        self._spend(fee + gas_wei)
+        self._pay(gas_wei)
+        return fee + gas_wei
+
+    def _pay(self, amount: int) -> None:
+        """Pay from the schedule's balance. If the balance is too low, collect the schedule's refunds first."""
+        balance_wei = self._schedule.balance_wei
+        if amount > balance_wei and self.progress.fees.is_installed:
+            balance_wei += withdraw_credit(self.progress, self.address)
+        if amount > balance_wei:
+            raise revert_error("DepositTooSmall", amount, balance_wei)
+        self._update_schedule(balance_wei=balance_wei - amount)
 
     def _spend(self, amount: int) -> None:
         record, today = self._schedule, self.progress.now // DAY_S

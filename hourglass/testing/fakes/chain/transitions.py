@@ -14,7 +14,7 @@ from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
-from hourglass.testing.fakes.chain.fee_state import PHASE_FEE_WEI, VAULT, FeeState
+from hourglass.testing.fakes.chain.fee_state import VAULT, FeeState
 from hourglass.testing.fakes.chain.rules import (
     AttemptStart,
     ContractState,
@@ -130,13 +130,14 @@ class CallState:
         fees, execution_id = self.fees, execution.execution_id
         deposit = fees.deposits[execution_id]
         if isinstance(event, PhaseCompleted):
-            to_protocol = fees.protocol_share(PHASE_FEE_WEI)
+            fee = fees.phase_fee_wei
+            to_protocol = fees.protocol_share(fee)
             to_submitter = 0
             if event.submitter in self.state.aggregators:
                 earned = fees.schedule.submitter_bounty + fees.gas_cost(self.gas_price_wei)
-                to_submitter = min(PHASE_FEE_WEI - to_protocol, earned)
-            fees = replace(fees, pooled_wei=fees.pooled_wei + PHASE_FEE_WEI - to_protocol - to_submitter)
-            self.fees = fees.with_deposit(execution_id, escrow_wei=deposit.escrow_wei - PHASE_FEE_WEI)
+                to_submitter = min(fee - to_protocol, earned)
+            fees = replace(fees, pooled_wei=fees.pooled_wei + fee - to_protocol - to_submitter)
+            self.fees = fees.with_deposit(execution_id, escrow_wei=deposit.escrow_wei - fee)
             self.credit(fees.protocol_recipient, to_protocol)
             self.credit(event.submitter, to_submitter)
         elif execution.status is not ExecutionStatus.RUNNING:
