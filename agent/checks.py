@@ -175,6 +175,15 @@ class ChainSnapshot:
     """The earlier block whose check of the execution's cause still applies. Set only for a stream."""
     creator: Address | None = field(default=None, compare=False)
     """The workflow's creator. None for a TaskMailbox task."""
+    alarm_phases: frozenset[PhaseIndex] = frozenset()
+    """The phase's dependencies that are streams with `until`."""
+    simulated_after: ChainTime | None = field(default=None, compare=False)
+    """For a speculative phase, the timestamp of a real block. The view's own timestamp may be of a simulated block."""
+
+    @property
+    def head_time(self) -> ChainTime:
+        """A time that the chain has reached."""
+        return self.view.as_of if self.simulated_after is None else self.simulated_after
 
     @property
     def cause_head(self) -> tuple[BlockNumber, ChainTime]:
@@ -420,7 +429,8 @@ def check_tolerance(phase: PhaseDefinition, observed: bytes | None, result: byte
 def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
     """Reject a proposal whose round is too far ahead of the current round.
 
-    The current round is computed from the elapsed chain time or the elapsed local time, whichever is greater.
+    The current round follows the tick clock, so that a lagging endpoint does not hold it back, or the local time since
+    the slot opened if that is greater.
     """
     view = snapshot.view
     if snapshot.is_speculative:
@@ -429,7 +439,7 @@ def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
         return reject_unless(is_speculative_round, Reason.WRONG_ROUND, "The chain has not started the phase.")
     elapsed_s: float
     if slot.tick == 0:
-        elapsed_s, length_s = view.as_of - view.started_at, view.deadline - view.started_at
+        elapsed_s, length_s = snapshot.tick_time - view.started_at, view.deadline - view.started_at
     else:
         elapsed_s = snapshot.tick_time - snapshot.schedule.due_time(slot.tick)
         length_s = snapshot.schedule.interval_s

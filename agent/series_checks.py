@@ -20,6 +20,7 @@ from agent.checks import (
     check_round,
     reject_unless,
 )
+from agent.signing_times import check_series_time
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, encode_final_result, has_quorum
 from hourglass.reasons import Reason
@@ -61,6 +62,7 @@ def check_series_proposal(
         or check_membership(snapshot.table, identity)
         or _check_series_slot(slot.tick, snapshot)
         or check_round(slot, snapshot)
+        or check_series_time(slot, snapshot)
         or check_proposer(proposal, view, until=snapshot.schedule.until)
         or _check_tick_order(proposal, snapshot)
         or _check_proposed_ticks(proposal, snapshot)

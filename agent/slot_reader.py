@@ -29,7 +29,8 @@ from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import release_of
-from hourglass.workflow.tick_clock import TickClock
+from hourglass.workflow.series import alarm_plan_of
+from hourglass.workflow.tick_clock import LEAD_S, TickClock
 
 MAX_EXECUTIONS = 1_024
 """Maximum number of cached execution start times."""
@@ -114,7 +115,7 @@ class SlotReader:
             else:
                 self.streams.drop(slot)
             clock = self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
-            if PLANS[snapshot.view.phase_type].ticks:
+            if PLANS[snapshot.view.phase_type].observes:
                 snapshot = replace(snapshot, clock=clock)
         open_for_s = self._seconds_since_slot_opened(slot, snapshot)
         return replace(snapshot, open_for_s=open_for_s) if open_for_s else snapshot
@@ -221,7 +222,14 @@ class SlotReader:
         started = max(other.started_block for other in real_others)
         view = replace(view, block=BlockNumber(max(view.block - 1, started)), started_block=started)
         began = await self._execution_start(slot.execution_id)
+        if snapshot.alarm_phases:
+            snapshot = replace(snapshot, simulated_after=await self._recent_block_time(view.as_of))
         return replace(snapshot, view=view, execution_start=began, builds_on=completed)
+
+    async def _recent_block_time(self, simulated_at: ChainTime) -> ChainTime:
+        """Return a real block's timestamp. The stream's ticks have usually just read one, which saves a request."""
+        known = self.tick_clock.head_timestamp
+        return known if simulated_at - known <= LEAD_S / 2 else (await self.chain.head()).timestamp
 
     async def _execution_start(self, execution_id: ExecutionId) -> ChainTime:
         if execution_id not in self._execution_starts:
@@ -267,7 +275,11 @@ class SlotReader:
             self._digests[workflow.definition_hash] = release_of(workflow.definition)
         digest = self._digests[workflow.definition_hash]
         release = None if digest is None else ReleaseId(workflow.creator, digest)
-        return ChainSnapshot(view, table, phase, release=release, creator=workflow.creator)
+        phases = workflow.definition.phases
+        alarms = frozenset(index for index in phase.dependencies if alarm_plan_of(phases[index]))
+        return ChainSnapshot(
+            view, table, phase, release=release, creator=workflow.creator, alarm_phases=alarms
+        )
 
     def _trigger_block(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:
         """Return the earliest block at which this node saw that the phase was triggered.

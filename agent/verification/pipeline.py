@@ -35,6 +35,7 @@ from agent.series_checks import (
     check_tick_certificate,
 )
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signing_times import check_inputs_time, earliest_inputs_time, earliest_slot_time
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.observations import set_key_of
@@ -219,7 +220,7 @@ def _check_rules(
     assert isinstance(snapshot, ChainSnapshot)
     match message:
         case PhaseRequest():
-            return check_request(message, snapshot, identity)
+            return check_request(message, snapshot, identity) or check_inputs_time(message, snapshot)
         case Proposal():
             return check_proposal(message, snapshot, identity)
         case SeriesProposal():
@@ -283,7 +284,10 @@ def _issue_signing_permit(
         case PhaseRequest() if not plan.observes:
             slot = message.slot.in_round(speculative_round(message) if snapshot.is_speculative else Round(0))
             can_speculate = can_run_speculatively(snapshot.phase, message.dependency_results)
-            return SigningPermit(snapshot, signing, _unsigned_result(slot, snapshot, can_speculate))
+            inputs_time = earliest_inputs_time(message, snapshot)
+            return SigningPermit(
+                snapshot, signing, _unsigned_result(slot, snapshot, can_speculate, inputs_time)
+            )
         case PhaseRequest() if plan.ticks == (tick != 0) and not snapshot.seconds_until(tick):
             observed = (
                 message.slot.at_tick(SPECULATIVE_OBSERVATION_TICK)
@@ -297,16 +301,13 @@ def _issue_signing_permit(
             return SigningPermit(snapshot, signing)
 
 
-def _unsigned_result(slot: Slot, snapshot: ChainSnapshot, can_speculate: bool) -> UnsignedAttestation:
-    view = snapshot.view
-    if snapshot.execution_start is not None:
-        # A speculative round can be signed at any time after the execution's start.
-        began = snapshot.execution_start
-    elif can_speculate and slot.round == 0 and snapshot.speculation_since is not None:
-        # Round 0 must not contradict a speculative signature, which the journal may have lost before the phase began.
-        began = snapshot.speculation_since
-    else:
-        began = snapshot.schedule.earliest_signing_time(slot.tick) if slot.tick else view.started_at
+def _unsigned_result(
+    slot: Slot, snapshot: ChainSnapshot, can_speculate: bool, inputs_time: int = 0
+) -> UnsignedAttestation:
+    view, began = snapshot.view, earliest_slot_time(slot, snapshot)
+    if can_speculate and slot.round == 0 and snapshot.speculation_since is not None:
+        # Round 0 must not contradict a speculative signature for the same inputs, which may precede the phase.
+        began = ChainTime(min(began, max(snapshot.speculation_since, inputs_time)))
     pinned = view.operator_set, view.inputs_hash, view.reference_timestamp
     return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(snapshot.table))
 

@@ -38,6 +38,11 @@ class TickClock:
     _head_timestamp: ChainTime = ChainTime(0)
     _head_seen_at: float = 0.0
 
+    @property
+    def head_timestamp(self) -> ChainTime:
+        """The head block's timestamp from the last call to `now`."""
+        return self._head_timestamp
+
     def now(self, clock: float, newest: ChainTime) -> float:
         """Return the tick time, given the local clock and the head block's timestamp."""
         if newest != self._head_timestamp:

@@ -1,0 +1,58 @@
+"""The earliest chain time at which this key could have made a signature that conflicts with a new one.
+
+The signer refuses a signature if its journal may be incomplete at that time. A time that is too early costs liveness,
+and one that is too late allows equivocation. Each time therefore follows from signed fields and the chain alone, and
+the agent never signs before its head block has reached it. See "Signing after a gap" in docs/protocol.md.
+"""
+
+from contextlib import suppress
+
+from agent.checks import ChainSnapshot, Rejection, reject_unless
+from hourglass.certificate.slots import Slot
+from hourglass.reasons import Reason
+from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_timeout_s
+from hourglass.workflow.alarms import decode_found
+from hourglass.workflow.identifiers import ChainTime
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
+from messages.types import PhaseRequest
+
+
+def earliest_slot_time(slot: Slot, snapshot: ChainSnapshot) -> ChainTime:
+    """Return the earliest time at which the agent signs anything in this slot, or in any round of its tick."""
+    view = snapshot.view
+    if snapshot.execution_start is not None:
+        # The slot may hold a signature for other inputs, such as an alarm that never reached the chain.
+        return snapshot.execution_start
+    if slot.tick:
+        return snapshot.schedule.earliest_signing_time(slot.tick)
+    if not PLANS[view.phase_type].ticks:
+        return view.started_at
+    opens_after_s = (slot.round - ROUND_LOOK_AHEAD) * round_timeout_s(view.deadline - view.started_at)
+    return ChainTime(view.started_at + max(0, opens_after_s - LEAD_S))
+
+
+def earliest_inputs_time(request: PhaseRequest, snapshot: ChainSnapshot) -> ChainTime:
+    """Return the earliest time at which the agent signs these inputs speculatively, or 0 if they hold no alarm."""
+    times = [0]
+    for index, result in request.dependency_results:
+        if index in snapshot.alarm_phases and result:
+            with suppress(ValueError):
+                times.append(decode_found(result).time - LEAD_S - TOLERANCE_S)
+    return ChainTime(max(times))
+
+
+def check_series_time(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
+    """Reject a round that only the local clock has reached. That clock runs on while the chain is halted."""
+    return reject_unless(
+        earliest_slot_time(slot, snapshot) <= snapshot.head_time,
+        Reason.WRONG_ROUND,
+        f"Round {slot.round} begins more than {LEAD_S} s after the head block.",
+    )
+
+
+def check_inputs_time(request: PhaseRequest, snapshot: ChainSnapshot) -> Rejection | None:
+    """Reject speculation on an alarm from the future, which a Byzantine quorum could submit after a journal's loss."""
+    if snapshot.is_speculative and earliest_inputs_time(request, snapshot) > snapshot.head_time:
+        return Rejection(Reason.NOT_AHEAD, f"The alarm is more than {LEAD_S} s later than the head block.")
+    return None
