@@ -85,6 +85,16 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         self._now = timers[0].when() if timers else self._now + timeout_s
         self._minimize_clock_resolution()
 
+    def skip(self, seconds: float, grace_s: float) -> None:
+        """Advance the clock without running anything, as if all processes had been suspended.
+
+        Timers keep their order and up to `grace_s` of their remaining time, so a request in flight does not time out.
+        """
+        before, self._now = self._now, self._now + seconds
+        for timer in self._scheduled:  # type: ignore[attr-defined]
+            timer._when = max(timer.when(), self._now + min(timer.when() - before, grace_s))
+        self._minimize_clock_resolution()
+
     def _minimize_clock_resolution(self) -> None:
         # asyncio fires a timer early if it is within the clock's resolution. Minimize the resolution, or two tasks that
         # wait for the same instant could spin just before it.

@@ -46,8 +46,8 @@ class LongLedger(Ledger):
             return self._blocks[after]
         begun, ended = self._blocks[after - 1], self._blocks[after].header
         before = begun.header
-        share = (number - before.number) / (ended.number - before.number)
-        time = ChainTime(before.timestamp + int(share * (ended.timestamp - before.timestamp)))
+        span_s, blocks = ended.timestamp - before.timestamp, ended.number - before.number
+        time = ChainTime(before.timestamp + (number - before.number) * span_s // blocks)
         parent = before.hash if number - 1 == before.number else _empty_block_hash(before, number - 1)
         header = Block(BlockNumber(number), _empty_block_hash(before, number), parent, time)
         return MinedBlock(header, begun.state, begun.nonces)
@@ -83,7 +83,6 @@ class CountingChain(MemoryChain):
             raise ChainError(
                 Reason.ENDPOINT_REFUSED, f"A log query may span at most {self.max_block_range} blocks."
             )
-        assert isinstance(self.ledger, LongLedger)
         return tuple(event for block in self.ledger.stored_blocks(first, last) for event in block.events)
 
 

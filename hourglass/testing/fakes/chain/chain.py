@@ -114,7 +114,8 @@ class MemoryChain:
     async def block(self, number: BlockNumber) -> Block | None:
         """Return a block header by number, or None if this endpoint does not see the block."""
         await self.before("block")
-        return next((block.header for block in self._visible_blocks(number, number)), None)
+        found = self._visible_block(number)
+        return None if found is None else found.header
 
     async def finalized_block_number(self) -> BlockNumber:
         """The block `FINALITY_BLOCKS` below the visible head, or genesis."""
@@ -270,13 +271,13 @@ class MemoryChain:
         return await self.call_at_block(to, data, self._visible_head.header)
 
     async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Call a contract at the given block. The block matters only for the fake `Reports` contract, because mock
-        contracts have no history.
-        """
+        """Call a contract at the given block. Mock contracts have no history, so they ignore the block."""
         await self.before("call_at")
         mined = self._require_block(block)
         if to == REPORTS and self.ledger.remote_consumers:
             return call_report_of(mined.state, self.ledger.remote_consumers, data)
+        if to in mined.state.models:
+            return mined.state.models[to].view(data, block.timestamp)
         contract = self.ledger.contracts.get(to)
         try:
             return b"" if contract is None else contract.call(data)
@@ -419,7 +420,7 @@ class MemoryChain:
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
     def _require_block(self, block: Block) -> MinedBlock:
-        found = next(self._visible_blocks(block.number, block.number), None)
+        found = self._visible_block(block.number)
         if found is None or found.header.hash != block.hash:
             raise ChainError(
                 Reason.ENDPOINT_REFUSED, f"The endpoint has no block with hash 0x{block.hash.hex()}."
@@ -440,9 +441,11 @@ class MemoryChain:
         return mined
 
     def _visible_blocks(self, first: int, last: int) -> Iterator[MinedBlock]:
-        """Return the blocks in an inclusive range that this endpoint sees."""
-        numbers = range(first, min(last, self._visible_head.header.number) + 1)
-        return filter(None, map(self.ledger.get_block, numbers))
+        """Return the blocks in an inclusive range that this endpoint sees. Empty ones may be omitted."""
+        return self.ledger.stored_blocks(first, min(last, self._visible_head.header.number))
+
+    def _visible_block(self, number: int) -> MinedBlock | None:
+        return self.ledger.get_block(number) if number <= self._visible_head.header.number else None
 
 
 def _phase_view(

@@ -44,8 +44,8 @@ class MemoryDeliveries:
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
         """Return the `Deliveries` events in an inclusive block range."""
         head = await self.chain.head()
-        blocks = (self.chain.ledger.get_block(number) for number in range(first, min(last, head.number) + 1))
-        return tuple(event for block in blocks if block is not None for event in block.deliveries)
+        blocks = self.chain.ledger.stored_blocks(first, min(last, head.number))
+        return tuple(event for block in blocks for event in block.deliveries)
 
     async def events_in_block(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
         """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""

@@ -4,7 +4,7 @@ The ledger is deterministic and uses no event loop or wall clock. The caller min
 reorgs.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -147,6 +147,10 @@ class Ledger:
     def get_block(self, number: int) -> MinedBlock | None:
         """The block of this number; None if there is none."""
         return self._blocks[number] if 0 <= number < len(self._blocks) else None
+
+    def stored_blocks(self, first: int, last: int) -> Iterator[MinedBlock]:
+        """Yield the blocks in this inclusive range. A subclass may omit empty ones."""
+        yield from self._blocks[max(first, 0) : max(last + 1, 0)]
 
     def receipt(self, tx_hash: TxHash) -> Receipt | None:
         """The receipt of a mined transaction."""

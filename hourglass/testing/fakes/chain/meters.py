@@ -43,7 +43,7 @@ class MemoryMeters:
     async def find_installed(self, first: BlockNumber, last: BlockNumber) -> Sequence[Meter]:
         """Return the meter if the state machine switched to the vault in these blocks."""
         head = await self.chain.head()
-        blocks = filter(None, map(self.chain.ledger.get_block, range(first, min(last, head.number) + 1)))
+        blocks = self.chain.ledger.stored_blocks(first, min(last, head.number))
         # `FeeVaultSet` is the only event of the state machine that the ledger keeps as a raw log.
         was_installed = any(
             block.state.fees.is_installed and log.emitter == self.chain.state_machine

@@ -141,7 +141,7 @@ class ContractState:
 
 
 class ContractModel(Protocol):
-    """An immutable model of a contract with its storage. Both methods raise RevertedError where the contract reverts."""
+    """An immutable model of a contract and its storage. It raises RevertedError where the contract reverts."""
 
     def view(self, data: bytes, now: ChainTime) -> bytes:
         """Return the result of a read."""
