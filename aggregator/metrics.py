@@ -140,7 +140,8 @@ STREAMS = define_metric(
 STREAM_PROBLEMS = define_metric(
     "stream_problems",
     GAUGE,
-    "A workflow's streams without a current value (`stream_stalled`, `stream_not_started`) or with proofs that a "
+    "A workflow's streams without a current value (`stream_stalled`, `stream_not_started`, `no_values`) "
+    "or with proofs that a "
     "chain rejects (`stream_table_rejected`), a persisting alarm (`alarm_not_cleared`) or an action that would be "
     "rejected (`stream_disarmed`), and its stale keys "
     f"(`key_stale`). Only workflows with a problem appear. After {MAX_WORKFLOW_LABELS}, the label is `other`.",

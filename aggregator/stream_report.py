@@ -25,7 +25,12 @@ from hourglass.chain.tables.acceptance import TableId
 from hourglass.errors import HourglassError
 from hourglass.monitoring.metrics import bounded_label
 from hourglass.reasons import Reason
-from hourglass.records.stream_health import STOPPED_REASONS, describe_problems, is_alarm_uncleared
+from hourglass.records.stream_health import (
+    STOPPED_REASONS,
+    describe_problems,
+    is_alarm_uncleared,
+    is_persistently_idle,
+)
 from hourglass.workflow.history import History
 
 MAX_WARNINGS = 20
@@ -90,6 +95,7 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
             Reason.STREAM_TABLE_REJECTED: int(bool(stream["rejected_on"])),
             Reason.STREAM_DISARMED: int("disarmed_on" in health),
             Reason.ALARM_NOT_CLEARED: int(is_alarm_uncleared(health)),
+            Reason.NO_VALUES: int(is_persistently_idle(health)),
             Reason.KEY_STALE: health["stale_key_count"],
         }
         if stopped := STOPPED_REASONS.get(health["state"]):

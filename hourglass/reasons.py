@@ -378,7 +378,7 @@ class Reason(Enum):
         "no_values", Fault.NOBODY,
         "The handler has no values for this tick.",
         "A keyed stream's handler returned an empty dict, for example because its market is closed.",
-        "Wait for the market to open. A handler should raise an exception if all of its sources fail.",
+        "Unless the market is closed, check the sources. A handler should raise an exception if all of them fail.",
     )
     OPERATOR_ABSENT = (
         "operator_absent", Fault.OPERATOR,

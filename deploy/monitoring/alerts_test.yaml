@@ -459,6 +459,8 @@ tests:
         values: "0x1 1x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x03", problem="key_stale"}
         values: "0x1 3x4"
+      - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x18", problem="no_values"}
+        values: "0x1 1x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x05", problem="stream_table_rejected"}
         values: "0x1 1x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x07", problem="stream_disarmed"}
@@ -514,6 +516,13 @@ tests:
             exp_annotations:
               summary: "An alarm of workflow 0x06 persists, so its action is backing off."
               description: "`hourglass health URL` shows the execution. Check the previous execution's delivery with `hourglass status`."
+      - eval_time: 90s
+        alertname: HourglassStreamIdle
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: aggregator-1, workflow: "0x18", problem: no_values}
+            exp_annotations:
+              summary: "A keyed stream of workflow 0x18 has no values, because its handler returns no keys."
+              description: "Unless its markets are closed, check its sources. `hourglass health URL` shows the execution."
       - eval_time: 90s
         alertname: HourglassStreamKeyStale
         exp_alerts:

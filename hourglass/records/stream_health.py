@@ -14,6 +14,8 @@ from hourglass.workflow.alarms import FIRST_BACKOFF_S
 StreamState = Literal["starting", "running", "stalled", "not_started"]
 STOPPED_REASONS = {"stalled": Reason.STREAM_STALLED, "not_started": Reason.STREAM_NOT_STARTED}
 """The reason code of each state in which values are overdue."""
+IDLE_GRACE_S = 10
+"""Seconds without a value after which an idle stream is reported."""
 MAX_NAMES = 3
 """Maximum number of operators or keys that one sentence names."""
 
@@ -115,6 +117,11 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
             f"The action has not cleared the alarm, and is repeated after {health['alarm']['backoff_s']:,} s."
         )
         findings.append(StreamFinding(Reason.ALARM_NOT_CLEARED, summary))
+    if is_persistently_idle(health):
+        summary = (
+            f"A quorum's handlers return no keys, so there has been no value for {health['silent_s']:,} s."
+        )
+        findings.append(StreamFinding(Reason.NO_VALUES, summary))
     if dropped := health.get("dropped"):
         findings.append(StreamFinding(Reason.KEYS_DROPPED, Reason.KEYS_DROPPED.summary, (dropped,)))
     if count := health["stale_key_count"]:
@@ -134,6 +141,14 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
 def is_alarm_uncleared(health: StreamHealth) -> bool:
     """Return True if an alarm has outlasted two actions. The first wait is normal while a delivery is pending."""
     return "alarm" in health and health["alarm"]["backoff_s"] > FIRST_BACKOFF_S
+
+
+def is_persistently_idle(health: StreamHealth) -> bool:
+    """Return True if a keyed stream stays idle. Nodes cannot distinguish a closed market from failed sources.
+
+    No earlier value is required, so that neither the next execution nor an aggregator's restart hides an outage.
+    """
+    return health.get("idle", False) and health["silent_s"] > IDLE_GRACE_S
 
 
 def describe_state(health: StreamHealth) -> str:

@@ -327,11 +327,26 @@ def test_a_closed_market_is_idle_until_its_sources_fail(run: Run) -> None:
     async def script(scene: Scene) -> None:
         await asyncio.sleep(3)
         scene.values[:] = [{}] * 5
-        assert await scene.alerts_after(30) == set()
+        assert await scene.alerts_after(10) == set()
+        assert await scene.alerts_after(15) == {"HourglassStreamIdle"}
         assert scene.health.get("idle")
-        assert scene.node.report.warnings() == []
+        assert [warning.reason for warning in scene.node.report.warnings()] == [Reason.NO_VALUES]
         assert not any(agent.io.missed_ticks.warnings() for agent in scene.agents)
         scene.fails = lambda _operator: True
         assert STALLED in await scene.alerts_after(35)
 
     run(script)
+
+
+def test_the_idle_alert_outlasts_a_restart_and_ends_with_the_next_value(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        scene.values[:] = [{}] * 5
+        await asyncio.sleep(15)
+        await scene.network.aggregator.stop()
+        scene.network.start_aggregator()
+        assert await scene.alerts_after(30) == {"HourglassStreamIdle"}
+        scene.values[:] = [{"BTC": 1, HOSTILE: 2}] * 5
+        await asyncio.sleep(10)
+        assert scene.node.report.warnings() == []
+
+    run(script, interval_s=5)

@@ -39,6 +39,7 @@ from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.fakes.journal import MemoryJournal
+from hourglass.testing.handlers import context_for
 from hourglass.testing.memory_settings import (
     agent_settings,
     aggregator_settings,
@@ -278,3 +279,31 @@ def test_a_series_that_is_too_short_or_ends_too_late_gets_a_warning(
 
     (warning,) = find_timing_warnings(workflow.compile(), BLOCK_S, MIN_CONFIRMATIONS)
     assert problem in warning.text
+
+
+@pytest.mark.parametrize(
+    ("delay_s", "status"), [(1, 200), (3_600, 200), (0.1, 503)], ids=["slow", "hanging", "overloaded"]
+)
+@pytest.mark.parametrize(("file", "name", "interval_s"), [("workflow", "price", 6), ("markets", "prices", 1)])
+def test_one_bad_source_leaves_every_price_and_a_third_of_the_tick(
+    file: str, name: str, interval_s: int, delay_s: float, status: int
+) -> None:
+    module, in_flight = load_file(TEMPLATES / f"price-oracle/{file}.py"), set[httpx.Request]()
+    phase, price = getattr(module, name), 5 * 10**module.DECIMALS
+
+    async def source(request: httpx.Request) -> httpx.Response:
+        is_bad = request.url.host == module.SOURCES[0]
+        in_flight.add(request)
+        try:
+            await asyncio.sleep(delay_s if is_bad else 0.1)
+        finally:
+            in_flight.remove(request)
+        return httpx.Response(status if is_bad else 200, json={"price": 5})
+
+    async def observe() -> None:
+        async with asyncio.timeout(interval_s * 2 / 3):
+            value = await phase.handler(context_for(phase, http=source))
+        assert value == (price if name == "price" else dict.fromkeys(module.MARKETS, price))
+        assert not in_flight, "no request holds one of the author's slots in the next tick"
+
+    run_simulated(observe, 0)

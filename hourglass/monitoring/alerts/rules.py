@@ -198,6 +198,15 @@ RULES = (
         "`hourglass health URL` shows the execution. Check the previous execution's delivery with `hourglass status`.",
     ),
     Rule(
+        "HourglassStreamIdle",
+        # Separate from a stall, so that it can be muted outside a market's hours.
+        _has_stream_problem("no_values"),
+        STREAM_ALERT_S,
+        AlertSeverity.WARNING,
+        "A keyed stream of workflow {{ $labels.workflow }} has no values, because its handler returns no keys.",
+        "Unless its markets are closed, check its sources. `hourglass health URL` shows the execution.",
+    ),
+    Rule(
         "HourglassStreamKeyStale",
         _has_stream_problem("key_stale"),
         STREAM_ALERT_S,

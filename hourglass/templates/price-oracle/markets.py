@@ -23,8 +23,10 @@ markets = Workflow("service-name-markets", hosts=SOURCES)
 )
 async def prices(ctx: Context) -> dict[str, int]:
     """Return this operator's prices. A market whose sources fail is left out, and holds up no other."""
-    requests = (asyncio.wait_for(my_price(ctx, market.replace("/", "-")), 0.8) for market in MARKETS)
+    requests = (my_price(ctx, market.replace("/", "-"), wait_s=0.6) for market in MARKETS)
     results = await asyncio.gather(*requests, return_exceptions=True)
+    if not any(isinstance(price, Decimal) for price in results):
+        raise ValueError(f"no market has a price: {results}")  # an empty dict means that markets are closed
     return {
         market: int(price * 10**DECIMALS)
         for market, price in zip(MARKETS, results, strict=True)

@@ -14,18 +14,19 @@ SOURCES = ["a.prices.example", "b.prices.example", "c.prices.example"]
 oracle = Workflow("service-name", hosts=SOURCES)  # handlers can reach no other host
 
 
-async def fetch_price(ctx: Context, host: str, pair: str) -> Decimal:
+async def fetch_price(ctx: Context, host: str, pair: str, wait_s: float) -> Decimal:
     """Fetch the price in dollars from a source that returns JSON such as {"price": 4998.12}."""
-    response = await ctx.http.get(f"https://{host}/{pair}", timeout=5)
+    response = await ctx.http.get(f"https://{host}/{pair}", timeout=wait_s)
     price = Decimal(response.raise_for_status().json(parse_float=Decimal)["price"])
     if not price.is_finite() or price <= 0:  # a failing source may return zero
         raise ValueError(f"{host} returned {price}, not a positive price")
     return price
 
 
-async def my_price(ctx: Context, pair: str = "ETH-USD") -> Decimal:
-    """Return the median of the sources' prices. Most sources must respond."""
-    requests = (fetch_price(ctx, host, pair) for host in SOURCES)
+async def my_price(ctx: Context, pair: str = "ETH-USD", wait_s: float = 2) -> Decimal:
+    """Return the median of the sources' prices. Most sources must respond within `wait_s`."""
+    # Each request has its own timeout, well within a tick, so that a slow source loses only its own price.
+    requests = (fetch_price(ctx, host, pair, wait_s) for host in SOURCES)
     results = await asyncio.gather(*requests, return_exceptions=True)
     prices = [result for result in results if isinstance(result, Decimal)]
     if 2 * len(prices) <= len(SOURCES):

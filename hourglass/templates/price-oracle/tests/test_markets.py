@@ -1,6 +1,8 @@
 """Test the keyed stream on an in-memory network."""
 
 import httpx
+import pytest
+from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
 
 from markets import DECIMALS, markets, prices
@@ -13,3 +15,9 @@ async def test_a_market_without_sources_does_not_hold_up_the_others() -> None:
     async with memory_network(markets, [1] * 3, http=source) as network:
         values = await network.streamed(await network.execute(), prices)
     assert values == {"BTC/USD": 5 * 10**DECIMALS, "ETH/USD": 5 * 10**DECIMALS}
+
+
+async def test_the_handler_fails_if_no_market_has_a_price() -> None:
+    ctx = context_for(prices, http=lambda _: httpx.Response(404))
+    with pytest.raises(ValueError, match="no market has a price"):
+        await prices.handler(ctx)
