@@ -1,18 +1,19 @@
-"""Tracks which chains accept the operator tables of running streams, and chooses between overlapping executions."""
+"""Tracks which chains and feeds accept the tables of running streams, and chooses between overlapping executions."""
 
 import asyncio
-from collections.abc import Collection, Hashable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 import structlog
 
+from hourglass.certificate.table_rule import TableFacts, TableLimits, TableVerdict, judge_table
 from hourglass.chain.tables.acceptance import TableCheck, TableId, rank_verdicts
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ChainId, ExecutionId
+from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, ReferenceTimestamp
 
 CHECK_INTERVAL_S = 5.0
 """Seconds between two checks of a table on one chain. Most checks take one request."""
@@ -31,9 +32,17 @@ class Origin(NamedTuple):
     """True if a renewal account started the execution. A feed's trust policy may not list that account."""
 
 
+class FeedTerms(NamedTuple):
+    """What a stream's feed on one chain requires."""
+
+    limits: TableLimits
+    admits: Callable[[Address], Awaitable[bool]]
+    """Returns whether the feed's policy accepts executions that an account starts. Raises ChainError."""
+
+
 @dataclass(slots=True)
 class _TrackedTable:
-    verdicts: dict[ChainId, bool | None] = field(default_factory=dict)
+    facts: dict[ChainId, TableFacts | None] = field(default_factory=dict)
     used_until: float = 0.0
     """The event loop time until which a stream needs the verdicts."""
 
@@ -53,6 +62,9 @@ class StreamTables:
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
     """For each stream, the timestamp until which each of its origins counts as producing values."""
+    _feeds: BoundedCache[Hashable, dict[ChainId, FeedTerms]] = field(
+        default_factory=lambda: BoundedCache(MAX_STREAMS)
+    )
     _has_new_table: dict[ChainId, asyncio.Event] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -75,38 +87,64 @@ class StreamTables:
         tracked.used_until = max(tracked.used_until, used_until)
         self._tables.put_most_recent(table, tracked)
 
-    def verdict(self, table: TableId, chain_id: ChainId) -> bool | None:
-        """Return whether the chain accepted the table at its last check, or None if that is unknown."""
+    def set_feed(self, stream: Hashable, chain_id: ChainId, terms: FeedTerms | None) -> None:
+        """Record the terms of the feed that this node updates with a stream, or None if there is no such feed."""
+        others = {chain: known for chain, known in self.feeds_of(stream).items() if chain != chain_id}
+        self._feeds.put_most_recent(stream, others if terms is None else others | {chain_id: terms})
+
+    def feeds_of(self, stream: Hashable) -> Mapping[ChainId, FeedTerms]:
+        """Return the terms of a stream's feeds."""
+        return self._feeds.get(stream, {})
+
+    def judge(self, table: TableId, chain_id: ChainId, stream: Hashable = None) -> TableVerdict | None:
+        """Judge a table as of its last check, or return None. With `stream`, its feed's limits apply too."""
+        if (facts := self._facts(table, chain_id)) is None:
+            return None
+        feed = self.feeds_of(stream).get(chain_id)
+        limits = TableLimits() if feed is None else feed.limits
+        limits = replace(limits, resumed_at=max(limits.resumed_at, facts.resumed_at))
+        latest = self._facts(TableId(table.operator_set, ReferenceTimestamp(facts.latest)), chain_id)
+        return judge_table(facts, limits, latest)
+
+    def verdict(self, table: TableId, chain_id: ChainId, stream: Hashable = None) -> bool | None:
+        """Return whether `judge` accepts the table, or None if that is unknown."""
+        verdict = self.judge(table, chain_id, stream)
+        return None if verdict is None else verdict.is_accepted
+
+    def _facts(self, table: TableId, chain_id: ChainId) -> TableFacts | None:
         tracked = self._tables.get(table)
-        return None if tracked is None else tracked.verdicts.get(chain_id)
+        return None if tracked is None else tracked.facts.get(chain_id)
 
     def is_rejected(self, table: TableId | None, chain_id: ChainId | None) -> bool:
         """Return True if the chain, or by default the source chain, is known to reject the table."""
         chain_id = chain_id or next(iter(self.checks), None)
         return table is not None and chain_id is not None and self.verdict(table, chain_id) is False
 
-    def chains_rejecting(self, tables: Collection[TableId]) -> list[ChainId]:
-        """Return the chains that are known to reject every one of the tables."""
+    def chains_rejecting(self, tables: Collection[TableId], stream: Hashable = None) -> list[ChainId]:
+        """Return the chains that are known to reject every table. With `stream`, its feeds count too."""
         return [
             chain_id
             for chain_id in self.checks
-            if tables and all(self.verdict(table, chain_id) is False for table in tables)
+            if tables and all(self.verdict(table, chain_id, stream) is False for table in tables)
         ]
 
     def is_preferred(self, stream: Hashable, origin: Origin, chain_id: ChainId | None = None) -> bool:
         """Return False if the stream also has current values from a more useful origin.
 
         With `chain_id`, that chain matters most, and then the source chain, on which readers check tables. Otherwise
-        the source chain matters most. With equal verdicts, a replacement comes last.
+        the source chain matters most. Next come the verdicts of feeds. With equal verdicts, a
+        replacement comes last.
         """
         chains = list(self.checks) if chain_id is None else [chain_id, *list(self.checks)[:1]]
+        feed_chains = chains if chain_id is None else [chain_id]
         live = self._live_until.get(stream, {})
         if len(live) < 2 or not chains:
             return True
 
-        def rank(candidate: Origin) -> tuple[tuple[bool, int, int], bool]:
+        def rank(candidate: Origin) -> tuple[tuple[bool, int, int], list[bool], bool]:
             verdicts = [self.verdict(candidate.table, chain) for chain in chains]
-            return rank_verdicts(verdicts), candidate.is_replacement
+            feeds = [self.verdict(candidate.table, chain, stream) is False for chain in feed_chains]
+            return rank_verdicts(verdicts), feeds, candidate.is_replacement
 
         return rank(origin) <= min(map(rank, live))
 
@@ -131,11 +169,11 @@ class StreamTables:
     async def _check(self, chain_id: ChainId, table: TableId, tracked: _TrackedTable) -> None:
         fields = {"chain": chain_id, "set": str(table.operator_set), "table": table.timestamp}
         try:
-            verdict = await self.checks[chain_id](table)
+            facts = await self.checks[chain_id](table)
         except ChainError as error:
             log.info("a stream's table could not be checked", reason=error.reason.code, **fields)
             return
-        if verdict is False and tracked.verdicts.get(chain_id) is not False:
+        was_rejected, tracked.facts[chain_id] = self.is_rejected(table, chain_id), facts
+        if self.is_rejected(table, chain_id) and not was_rejected:
             advice = Reason.STREAM_TABLE_REJECTED.advice
             log.warning("a stream's table is disabled or missing", advice=advice, **fields)
-        tracked.verdicts[chain_id] = verdict

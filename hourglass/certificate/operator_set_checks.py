@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
+from hourglass.certificate.table_rule import table_lifetime
 from hourglass.workflow.critical_path import worst_case_windows
 from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
@@ -83,14 +84,6 @@ class OperatorSetState:
         if self.reference_timestamp is None or not self.lifetime_s:
             return None
         return ChainTime(self.reference_timestamp + self.lifetime_s)
-
-
-def table_lifetime(staleness_s: int, max_table_age_s: int) -> int:
-    """Return the seconds for which an operator table stays valid, or 0 for no limit.
-
-    The verifier and the state machine each set a limit, and the shorter limit applies.
-    """
-    return min((limit for limit in (staleness_s, max_table_age_s) if limit), default=0)
 
 
 def min_quorum_size(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> int:

@@ -141,6 +141,8 @@ REASONS = {
     # The certificate verifiers
     "CertificateStale": Reason.TABLE_STALE,
     "TableExpired": Reason.TABLE_STALE,
+    "OldTable": Reason.STREAM_TABLE_REJECTED,
+    "TableBeforeResume": Reason.STREAM_TABLE_REJECTED,
     "ReferenceTimestampDoesNotExist": Reason.TABLE_UNAVAILABLE,
     "RootDisabled": Reason.TABLE_DISABLED,
     "OperatorCountZero": Reason.TABLE_UNAVAILABLE,

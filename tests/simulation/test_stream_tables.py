@@ -4,9 +4,11 @@ import asyncio
 from collections import defaultdict
 
 from aggregator.stream_tables import CHECK_INTERVAL_S
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, run_distant_network
+from hourglass.testing.fakes.chain.table_facts import describe_table
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import ChainId
 
@@ -17,8 +19,8 @@ def test_each_chain_gets_the_values_whose_table_it_accepts() -> None:
     rejected: set[tuple[ChainId, int]] = set()
 
     def check_on(chain_id: ChainId):
-        async def check(table: TableId) -> bool:
-            return (chain_id, table.timestamp) not in rejected
+        async def check(table: TableId) -> TableFacts:
+            return describe_table(table, is_stored=(chain_id, table.timestamp) not in rejected)
 
         return check
 

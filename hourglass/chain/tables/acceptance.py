@@ -1,15 +1,16 @@
-"""Checks whether a chain's verifier accepts certificates under a given operator table.
+"""Reads the facts from which `judge_table` decides whether a chain's contracts accept an operator table.
 
 An execution keeps one table until it ends. Each chain can disable that table, and a destination chain can skip it.
-Guarded feeds also reject a table from before their guard's resume once it has a successor.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
 from hourglass.chain.codec import load_contract
-from hourglass.chain.tables.operator_sets import latest_table_info
+from hourglass.chain.tables.operator_sets import TABLE_UPDATE_INTERVAL_S, latest_table_info, max_table_age
 from hourglass.chain.tables.roots import read_table_updater, read_validity_from_updater
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import RevertedError
@@ -21,8 +22,10 @@ if TYPE_CHECKING:
 MAX_TABLES = 256
 STORED_TTL_S = 300.0
 """Seconds after which a stored table is looked up again, because a reorg can remove it."""
-RESUME_TTL_S = 60.0
-"""Seconds after which the time of the guard's last resume is read again."""
+CLOCK_TTL_S = 30.0
+"""Seconds after which the chain's time, its latest table and the guard's last resume are read again."""
+LATEST = ReferenceTimestamp(0)
+"""The timestamp with which a `TableCheck` reads the set's latest table."""
 
 
 class TableId(NamedTuple):
@@ -32,46 +35,95 @@ class TableId(NamedTuple):
     timestamp: ReferenceTimestamp
 
 
-TableCheck = Callable[[TableId], Awaitable[bool | None]]
-"""Returns whether one chain accepts a table, or None if the chain has no table of that set. Raises ChainError."""
+TableCheck = Callable[[TableId], Awaitable[TableFacts | None]]
+"""Reads a table on one chain. Returns None if the chain has no table of that set. Raises ChainError."""
+
+
+@dataclass(slots=True)
+class _Known:
+    """A table's cached facts. Times are on the event loop's clock."""
+
+    facts: TableFacts
+    verifier: Address
+    updater: Address
+    found_at: float
+    refreshed_at: float = float("-inf")
 
 
 class TableChecker:
-    """Checks tables on one chain. Once a table is known to be stored, a check takes one request."""
+    """Reads tables on one chain. Once a table is known to be stored, most reads take one request."""
 
     def __init__(self) -> None:
-        self._stored: BoundedCache[TableId, tuple[float, Address]] = BoundedCache(MAX_TABLES)
-        """For each stored table, the event loop time at which it was found, and the verifier's table updater."""
-        self._resumed_at, self._resume_read_at = 0, float("-inf")
+        self._known: BoundedCache[TableId, _Known] = BoundedCache(MAX_TABLES)
 
     async def accepts(
         self, chain: "EvmChain", table: TableId, verifier: Address | None = None, guard: Address | None = None
     ) -> bool | None:
-        """Return False if the verifier lacks the table or has disabled it, and None if it does not know the set.
+        """Return whether the verifier and `guard` accept a table, or None for an unknown set. Raises ChainError."""
+        facts = await self.read(chain, table, verifier, guard)
+        return facts and judge_table(facts, TableLimits(resumed_at=facts.resumed_at)).is_accepted
 
-        `verifier` defaults to the state machine's. With the chain's `guard`, also returns False for a table that
-        guarded feeds reject after a resume. Raises ChainError.
-        """
-        now = asyncio.get_running_loop().time()
-        found_at, updater = self._stored.get(table, (0.0, None))
-        if updater is None or now >= found_at + STORED_TTL_S:
-            verifier = verifier or (await latest_table_info(chain, table.operator_set))[0]
-            if not (is_stored := await _is_stored(chain, verifier, table)):
-                return is_stored
-            updater = await read_table_updater(chain, verifier)
-            self._stored.put_most_recent(table, (now, updater))
-        if guard is not None and table.timestamp <= await self._last_resume(chain, guard):
-            verifier = verifier or (await latest_table_info(chain, table.operator_set))[0]
-            if table.timestamp != await _latest_timestamp(chain, verifier, table):
-                return False
-        return await read_validity_from_updater(chain, updater, table.timestamp) is not False
+    async def read(
+        self, chain: "EvmChain", table: TableId, verifier: Address | None = None, guard: Address | None = None
+    ) -> TableFacts | None:
+        """Implement `TableCheck`. Without `verifier`, reads the state machine's verifier and limits."""
+        now, known = asyncio.get_running_loop().time(), self._known.get(table)
+        if known is None or await _is_outdated(chain, table, known, now):
+            if (known := await _look_up(chain, table, verifier, now)) is None:
+                return None
+            self._known.put_most_recent(table, known)
+        if now >= known.refreshed_at + CLOCK_TTL_S:
+            resumed_at = (
+                0 if guard is None else (await chain.view(load_contract("Guard"), guard, "resumedAt"))[0]
+            )
+            known.facts = replace(known.facts, as_of=(await chain.head()).timestamp, resumed_at=resumed_at)
+            known.refreshed_at = now
+        if known.facts.total_stake is None:
+            return known.facts
+        timestamp = ReferenceTimestamp(known.facts.timestamp)
+        is_valid = await read_validity_from_updater(chain, known.updater, timestamp)
+        return replace(known.facts, is_disabled=is_valid is False)
 
-    async def _last_resume(self, chain: "EvmChain", guard: Address) -> int:
-        now = asyncio.get_running_loop().time()
-        if now >= self._resume_read_at + RESUME_TTL_S:
-            (self._resumed_at,) = await chain.view(load_contract("Guard"), guard, "resumedAt")
-            self._resume_read_at = now
-        return self._resumed_at
+
+async def _is_outdated(chain: "EvmChain", table: TableId, known: _Known, now: float) -> bool:
+    facts = known.facts
+    # A lagging endpoint can make a table seem missing or empty, so neither is cached.
+    if not facts.total_stake or now >= known.found_at + STORED_TTL_S:
+        return True
+    awaits_table = table.timestamp == LATEST or table.timestamp <= facts.resumed_at
+    if not awaits_table and now < known.refreshed_at + CLOCK_TTL_S:
+        return False
+    return await _latest_timestamp(chain, known.verifier, table) != facts.latest
+
+
+async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, now: float) -> _Known | None:
+    """Read the facts that rarely change, except with a new table."""
+    receiver, contract = None, load_contract("OperatorTable")
+    if verifier is None:
+        verifier, latest, _ = await latest_table_info(chain, table.operator_set)
+        receiver = TableLimits(max_age_s=await max_table_age(chain) or 0)
+    else:
+        latest = await _latest_timestamp(chain, verifier, table)
+    if not latest:
+        return None
+    timestamp = table.timestamp or latest
+    try:
+        (totals,) = await chain.view(
+            contract, verifier, "getTotalStakeWeights", table.operator_set, timestamp
+        )
+    except RevertedError:
+        totals = ()  # An ECDSA verifier reverts for an unknown or empty table.
+    (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", table.operator_set)
+    facts = TableFacts(
+        as_of=0,
+        timestamp=timestamp,
+        latest=latest,
+        total_stake=sum(totals[:1]) if totals or timestamp == latest else None,
+        staleness_s=staleness_s,
+        receiver=receiver,
+        interval_s=TABLE_UPDATE_INTERVAL_S.get(chain.chain_id, 0),
+    )
+    return _Known(facts, verifier, await read_table_updater(chain, verifier), now)
 
 
 async def _latest_timestamp(chain: "EvmChain", verifier: Address, table: TableId) -> int:
@@ -79,17 +131,6 @@ async def _latest_timestamp(chain: "EvmChain", verifier: Address, table: TableId
         load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", table.operator_set
     )
     return int(latest)
-
-
-async def _is_stored(chain: "EvmChain", verifier: Address, table: TableId) -> bool | None:
-    latest = await _latest_timestamp(chain, verifier, table)
-    if not latest or latest == table.timestamp:
-        return True if latest else None
-    try:
-        (totals,) = await chain.view(load_contract("OperatorTable"), verifier, "getTotalStakeWeights", *table)
-    except RevertedError:
-        return False  # An ECDSA verifier reverts for an unknown table.
-    return bool(totals)
 
 
 def rank_verdicts(verdicts: Sequence[bool | None]) -> tuple[bool, int, int]:

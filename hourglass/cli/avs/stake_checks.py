@@ -13,7 +13,7 @@ from hourglass.avs.probes import probe_calculator
 from hourglass.avs.slasher import WAD
 from hourglass.avs.values import format_shares
 from hourglass.certificate.certification import AnyTable
-from hourglass.certificate.operator_set_checks import table_lifetime
+from hourglass.certificate.table_rule import table_lifetime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table

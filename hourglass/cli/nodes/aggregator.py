@@ -118,8 +118,8 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             initiators=initiators,
             committed_at=committed_at,
             get_execution_number=None if deliveries is None else deliveries.get_execution_number,
-            table_checks={chain.chain_id: partial(TableChecker().accepts, chain, guard=guard)}
-            | {other.deliveries.chain_id: other.deliveries.accepts_table for other in other_chains},
+            table_checks={chain.chain_id: partial(TableChecker().read, chain, guard=guard)}
+            | {other.deliveries.chain_id: other.deliveries.read_table for other in other_chains},
         )
         extensions = aggregator_extensions(
             deliveries=deliveries,

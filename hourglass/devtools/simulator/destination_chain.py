@@ -6,6 +6,7 @@ from random import Random
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.digests import expiring_report_id, message_hash, report_id
 from hourglass.certificate.slots import report_slot
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import NO_TRANSACTION
@@ -30,6 +31,7 @@ from hourglass.testing.fakes.chain.rules import (
     revert_error,
     verified_weights,
 )
+from hourglass.testing.fakes.chain.table_facts import describe_table
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -94,9 +96,9 @@ class SimulatedDestinationChain:
         self._maybe_fail()
         return self._table_timestamp()
 
-    async def accepts_table(self, table: TableId) -> bool | None:
-        """Return True if the table is the one that the contract currently verifies against."""
-        return table.timestamp == await self.latest_table_timestamp()
+    async def read_table(self, table: TableId) -> TableFacts | None:
+        """Describe a table as stored only if it is the one that the contract currently verifies against."""
+        return describe_table(table, is_stored=table.timestamp == await self.latest_table_timestamp())
 
     async def is_delivered(
         self,

@@ -11,6 +11,7 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import (
     Account,
     Call,
@@ -36,6 +37,7 @@ from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.meters import MemoryMeter
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_account_address
+from hourglass.testing.fakes.chain.table_facts import describe_table, read_memory_table
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -121,11 +123,15 @@ class PaidStreams:
 
     def table_checks(self, chain: MemoryChain) -> Mapping[ChainId, TableCheck]:
         """Return an aggregator's checks of the source chain and the reading chain."""
-        return {chain.chain_id: partial(_is_stored, chain), READING_CHAIN_ID: partial(self._accepts, chain)}
+        return {
+            chain.chain_id: partial(read_memory_table, chain),
+            READING_CHAIN_ID: partial(self._read_table, chain),
+        }
 
-    async def _accepts(self, chain: MemoryChain, table: TableId) -> bool:
+    async def _read_table(self, chain: MemoryChain, table: TableId) -> TableFacts:
         await chain.before("accepts_table")
-        return table.operator_set != self.operator_set or table.timestamp >= self._rejected_before
+        is_stored = table.operator_set != self.operator_set or table.timestamp >= self._rejected_before
+        return describe_table(table, is_stored=is_stored)
 
     async def run(self, mined: Callable[[], None]) -> None:
         """Start the streams, and interfere with them. `mined` is called after each extra block."""
@@ -189,10 +195,6 @@ class PaidStreams:
     def _send(self, account: Account, call: Call) -> None:
         with suppress(ChainError):
             self.ledger.send(call, account)
-
-
-async def _is_stored(chain: MemoryChain, table: TableId) -> bool:
-    return (await chain.visible_head_with_state()).state.table(*table) is not None
 
 
 def _build_call(

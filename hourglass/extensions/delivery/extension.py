@@ -204,6 +204,7 @@ def _build_feed_job(core: NodeCore, deliveries: DeliveryWork, sender: Transactio
         sender=sender.account.address,
         creators=frozenset(map(Address.parse, core.config.feeds_of)),
         reimbursements=Reimbursements(sender.chain, sender.account.address),
+        tables=core.streams.tables,
     )
 
 

@@ -18,9 +18,11 @@ from aggregator import stream_tables, streams
 from aggregator.config import PublicStreamsConfig
 from aggregator.public_streams import serve_public_streams
 from aggregator.stream_readers import StreamReaders
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.testing.chain_under_test import build_phase_definition
+from hourglass.testing.fakes.chain.table_facts import describe_table
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous_metadata
@@ -53,8 +55,8 @@ class Node:
     session: ClientSession
 
     def __init__(self, rejected: set[tuple[int, TableId]]) -> None:
-        async def check(chain_id: int, table: TableId) -> bool:
-            return (chain_id, table) not in rejected
+        async def check(chain_id: int, table: TableId) -> TableFacts:
+            return describe_table(table, is_stored=(chain_id, table) not in rejected)
 
         async def number_of(_: bytes) -> int:
             return 1

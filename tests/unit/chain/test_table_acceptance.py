@@ -1,6 +1,7 @@
 """Aggregators apply a guarded feed's rule for operator tables, so that they replace the streams that it rejects."""
 
 from dataclasses import dataclass
+from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import AsyncMock
 
@@ -18,9 +19,17 @@ TABLE = TableId(OperatorSetId(Address(b"\3" * 20), 1), ReferenceTimestamp(100))
 class Views:
     resumed_at: int
     latest_table: int
+    chain_id: int = 1
+
+    async def head(self) -> Any:
+        return SimpleNamespace(timestamp=400)
 
     async def view(self, _contract: object, _to: Address, function: str, *_: object) -> tuple[Any]:
-        values = {"resumedAt": self.resumed_at, "latestReferenceTimestamp": self.latest_table}
+        values = {
+            "resumedAt": self.resumed_at,
+            "latestReferenceTimestamp": self.latest_table,
+            "maxOperatorTableStaleness": 0,
+        }
         return ([1] if function == "getTotalStakeWeights" else values[function],)
 
 

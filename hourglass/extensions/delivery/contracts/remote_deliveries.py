@@ -2,9 +2,10 @@
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
@@ -21,6 +22,7 @@ from hourglass.extensions.delivery.contracts.reports_port import (
     DeliverReport,
     RemoteDeliveriesConfig,
     RemoteLimits,
+    receiver_limits,
 )
 from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
 from hourglass.extensions.delivery.contracts.view_cache import ViewCache
@@ -91,11 +93,14 @@ class EvmRemoteDeliveries(DeployedContract):
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
         return ReferenceTimestamp(latest_timestamp)
 
-    async def accepts_table(self, table: TableId) -> bool | None:
-        """Check a table against the verifier that the contract uses. This method is a `TableCheck`."""
+    async def read_table(self, table: TableId) -> TableFacts | None:
+        """Read a table from the verifier that the contract uses. This method is a `TableCheck`."""
         terms = await self.read_config()
         with self._label_errors_with_chain():
-            return await self._tables.accepts(self.chain, table, terms.verifier, terms.guard)
+            facts = await self._tables.read(self.chain, table, terms.verifier, terms.guard)
+        if facts is None or table.operator_set != terms.operator_set:
+            return facts
+        return replace(facts, receiver=receiver_limits(terms.limits))
 
     async def is_delivered(
         self,

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
+from hourglass.certificate.table_rule import TableFacts, TableLimits
 from hourglass.chain.port import Block
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.extensions.delivery.contracts.port import (
@@ -148,8 +149,8 @@ class RemoteDeliveries(Protocol):
         """
         ...
 
-    async def accepts_table(self, table: TableId) -> bool | None:
-        """Check a table against the verifier that the contract uses. This method is a `TableCheck`."""
+    async def read_table(self, table: TableId) -> TableFacts | None:
+        """Read a table from the verifier that the contract uses. This method is a `TableCheck`."""
         ...
 
     async def is_delivered(
@@ -187,3 +188,9 @@ async def is_delivery_complete(
         return True
     named = await reports.consumer_registration(workflow_id, phase_index, remote.chain_id)
     return await remote.is_delivered(workflow_id, phase_index, number, named)
+
+
+def receiver_limits(limits: RemoteLimits | None) -> TableLimits:
+    """Return what `RemoteDeliveries` requires of a table. Every build accepts only the latest."""
+    min_stake, max_age_s = limits or (0, 0)
+    return TableLimits(max_age_s=max_age_s, min_stake=min_stake, overlap_s=0)

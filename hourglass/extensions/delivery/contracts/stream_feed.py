@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
@@ -88,6 +89,26 @@ async def read_bound(chain: Chain, feed: Address, is_keyed: bool) -> PriceBound 
         raise
     with _explaining_failure(chain, feed, name):
         return PriceBound(*await gather_or_cancel((read("maxChange"), read("allowNonPositive"))))
+
+
+async def read_table_limits(chain: Chain, feed: Address) -> TableLimits:
+    """Return what a feed of any kind and build requires of an operator table. Raises ChainError."""
+    read = await _reader_at_head(chain, feed, "GuardedStreamFeed")
+    overlap_s, max_age_s, min_stake, guard = await gather_or_cancel(
+        _read_optional(read, view) for view in ("tableOverlap", "maxTableAge", "minStake", "guard")
+    )
+    resumed_at = guard and await _read_optional(await _reader_at_head(chain, guard, "Guard"), "resumedAt")
+    return TableLimits(
+        max_age_s=max_age_s or 0, min_stake=min_stake or 0, overlap_s=overlap_s, resumed_at=resumed_at or 0
+    )
+
+
+async def _read_optional(read: Callable[..., Awaitable[Any]], view: str) -> Any:
+    """Return the value of a view, or None if the contract lacks it."""
+    try:
+        return await read(view)
+    except (RevertedError, ValueError):
+        return None
 
 
 async def is_admitted(chain: Chain, feed: Address, proof: StreamProof) -> bool:

@@ -15,15 +15,18 @@ end, and uses the interval's second call only for a halt or for a key that anoth
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 import structlog
 
 from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.session_driver import SendCall
+from aggregator.stream_tables import FeedTerms, StreamTables
 from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.work.base import Work
 from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced
@@ -48,6 +51,7 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
     prices_in,
     read_bound,
     read_prices,
+    read_table_limits,
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
@@ -95,6 +99,8 @@ class TrackedFeed:
     bound: PriceBound | None = None
     """The bounds of the contract at `bound_of`, or None if no price can halt it."""
     bound_of: Address | None = None
+    limits: TableLimits = field(default_factory=TableLimits)
+    """What the contract at `bound_of` requires of an operator table."""
     outliers: dict[bytes, int] = field(default_factory=dict)
     """For each key, the time of the latest value that could halt the feed. The key is due until the feed is past that
     value, even if the price has returned, so that a third party cannot submit it later.
@@ -268,6 +274,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     creators: frozenset[Address]
     """The allowlist of workflow creators whose feed updates this node pays for."""
     reimbursements: Reimbursements
+    tables: StreamTables = field(default_factory=StreamTables)
     feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     _reservations: GasReservations = field(default_factory=GasReservations)
 
@@ -393,7 +400,13 @@ class StreamFeedWork(Work[TrackedFeed]):
             else:
                 declined = "The feed accepts only values from executions with a different payload."
         tracked.found, tracked.read_at = known, self.now
+        terms = None if known is None else FeedTerms(tracked.limits, partial(self._admits, tracked))
+        self.tables.set_feed(tracked.key, self.chain.chain_id, terms)
         return declined
+
+    async def _admits(self, tracked: TrackedFeed, initiator: Address) -> bool:
+        proof, feed = replace(tracked.value.proof, initiator=initiator), tracked.consumer
+        return feed is not None and await is_admitted(self.chain, feed.account, proof)
 
     async def _has_successor(self, tracked: TrackedFeed) -> bool:
         """Return True if a later version's stream keeps the same feed up to date.
@@ -420,9 +433,12 @@ class StreamFeedWork(Work[TrackedFeed]):
         return await is_admitted(self.chain, feed.account, max(later, key=lambda proof: proof.version))
 
     async def _read_prices(self, tracked: TrackedFeed, feed: Address) -> FeedPrices:
-        """Read the feed's prices, and its bounds unless they are known."""
+        """Read the feed's prices, and its bounds and limits unless they are known."""
         if tracked.bound_of != feed:
             tracked.bound = await read_bound(self.chain, feed, tracked.value.is_keyed)
+        # After a failure, the guard may have resumed. The other limits are immutable.
+        if tracked.bound_of != feed or tracked.progress.error:
+            tracked.limits = await read_table_limits(self.chain, feed)
         found = await read_prices(self.chain, feed, tracked.prices, can_halt=tracked.bound is not None)
         tracked.bound_of = feed
         return found
@@ -482,11 +498,19 @@ class StreamFeedWork(Work[TrackedFeed]):
                 "chain_id": self.chain.chain_id,
                 "feed": str(tracked.consumer.account),
                 "state": tracked.state,
-                "error": tracked.progress.error or tracked.key_problem,
+                "error": self._explain_error(tracked) or tracked.key_problem,
             }
             for tracked in self.feeds.values()
             if tracked.consumer is not None and tracked.value.execution_id == execution_id
         ]
+
+    def _explain_error(self, tracked: TrackedFeed) -> str:
+        """Return the last update's error, or the cause and remedy if the feed rejects the stream's table."""
+        table, error = tracked.value.table, tracked.progress.error
+        verdict = table and self.tables.judge(table, self.chain.chain_id, tracked.key)
+        if not error or tracked.found is None or verdict is None or verdict.is_accepted:
+            return error
+        return f"{verdict.detail} {verdict.advice or verdict.reason.advice}"
 
     def count_by_state(self) -> Counter[str]:
         """Count the feeds of running streams by state."""

@@ -1,4 +1,4 @@
-"""The aggregator job that replaces a stream when a chain rejects the operator tables of its newest version.
+"""The aggregator job that replaces a stream when a chain or a feed rejects the tables of its newest version.
 
 The creator's `RenewalAccount` pays, and accepts one start for each stream and new table. A restart, a reorg or a second
 aggregator therefore starts no second replacement. While every table is accepted, the job reads each execution once.
@@ -16,6 +16,7 @@ from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
 from aggregator.stream_tables import CHECK_INTERVAL_S, StreamTables
+from aggregator.streams import StreamKey
 from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from hourglass.chain.tables.acceptance import TableId
@@ -24,7 +25,7 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
+from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId
 
 SCAN_INTERVAL_S = 2.0
 """Seconds between two comparisons of the running streams with the tables' verdicts."""
@@ -54,6 +55,7 @@ class _Running(NamedTuple):
     initiator: Address
     version: int
     table: TableId
+    key: StreamKey
 
 
 @dataclass(slots=True, eq=False)
@@ -119,7 +121,7 @@ class RenewalWork(Work[DueRenewal]):
         """Leave out the executions that the creator no longer authorizes, in streams that have a rejected table."""
         checked: dict[ExecutionId, tuple[float, bool]] = {}
         for executions in streams.values():
-            if not any(self.tables.chains_rejecting({running.table}) for running in executions):
+            if not any(self.tables.chains_rejecting({running.table}, running.key) for running in executions):
                 continue
             for execution_id in {running.execution_id for running in executions}:
                 check_at, is_sponsored = self._sponsored.get(execution_id, (self.now, True))
@@ -176,16 +178,45 @@ class RenewalWork(Work[DueRenewal]):
         identity = workflow.creator, workflow.definition.name, keccak(execution.payload)
         table = TableId(started.operator_set, started.reference_timestamp)
         stream = Stream(*identity, started.operator_set)
-        return _Running(stream, execution_id, execution.initiator, workflow.version, table)
+        key = execution.workflow_id, started.phase_index, stream.payload_hash
+        return _Running(stream, execution_id, execution.initiator, workflow.version, table, key)
 
-    async def _find_better_table(self, stream: Stream, executions: list[_Running]) -> TableId | None:
-        """Return the latest table, if the source chain and a chain that rejects the stream accept it."""
+    def _list_rejections(self, executions: list[_Running]) -> list[tuple[ChainId, StreamKey]]:
+        """Return each chain and phase for which the chain or its feed rejects all tables of the newest version."""
         # Feeds and readers never return to an older version, so its executions are no substitute.
         newest = max(running.version for running in executions)
-        rejecting = self.tables.chains_rejecting(
-            {running.table for running in executions if running.version == newest}
+        current = [running for running in executions if running.version == newest]
+        tables = {running.table for running in current}
+        keys = dict.fromkeys(running.key for running in current)
+        return [(chain_id, key) for key in keys for chain_id in self.tables.chains_rejecting(tables, key)]
+
+    def _would_help(self, table: TableId, executions: list[_Running]) -> bool:
+        """Return True if a chain or a feed that rejects the stream accepts `table`."""
+        return self._helps_chain(table, executions) or any(
+            self.tables.verdict(table, *rejection) for rejection in self._list_rejections(executions)
         )
-        if not rejecting:
+
+    def _helps_chain(self, table: TableId, executions: list[_Running]) -> bool:
+        """Return True if `table` would make proofs valid again for all readers on some chain."""
+        newest = max(running.version for running in executions)
+        tables = {running.table for running in executions if running.version == newest}
+        return any(self.tables.verdict(table, chain_id) for chain_id in self.tables.chains_rejecting(tables))
+
+    async def _is_admitted(self, item: DueRenewal, account: Address) -> bool:
+        """Return False if only feeds need the renewal, and their policies would reject it. Raises ChainError."""
+        feeds = [
+            feed
+            for chain_id, key in self._list_rejections(item.executions)
+            if (feed := self.tables.feeds_of(key).get(chain_id))
+            and self.tables.verdict(item.table, chain_id, key)
+        ]
+        if not feeds or self._helps_chain(item.table, item.executions):
+            return True
+        return any([await feed.admits(account) for feed in feeds])
+
+    async def _find_better_table(self, stream: Stream, executions: list[_Running]) -> TableId | None:
+        """Return the latest table, if the source chain and a chain or feed that rejects the stream accept it."""
+        if not self._list_rejections(executions):
             return None
         read_at, table = self._latest.get(stream.operator_set, (-TABLE_POLL_S, None))
         if table is None or self.now >= read_at + TABLE_POLL_S:
@@ -195,7 +226,7 @@ class RenewalWork(Work[DueRenewal]):
                 return None
             self._latest[stream.operator_set] = self.now, table
         self.tables.watch(table, CHECK_INTERVAL_S)
-        is_useful = any(self.tables.verdict(table, chain_id) for chain_id in rejecting)
+        is_useful = self._would_help(table, executions)
         return table if is_useful and self.tables.verdict(table, self.source.chain.chain_id) else None
 
     # ── Renewing ──────────────────────────────────────────────────────────────────────────────────────
@@ -246,6 +277,12 @@ class RenewalWork(Work[DueRenewal]):
         account = await self.renewals.account_of(stream.creator)
         if account is None:
             return StartRejection(Reason.STREAM_TABLE_REJECTED, f"{stream.creator} has no renewal account.")
+        if not await self._is_admitted(item, account.address):
+            detail = (
+                f"The feed's policy would reject an execution of the renewal account {account.address}. The policy's "
+                "owner can list it with `hourglass policy allow-starter`."
+            )
+            return StartRejection(Reason.STREAM_TABLE_REJECTED, detail)
         latest = await self.source.chain.latest_workflow(stream.creator, stream.name)
         if latest is None or stream.operator_set not in map(
             latest.operator_set, latest.definition.first_phases

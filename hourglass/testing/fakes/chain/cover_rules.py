@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.certificate.operator_table import CurveType
+from hourglass.certificate.table_rule import table_lifetime
 from hourglass.chain.calls import CallContract, CancelExecution, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak

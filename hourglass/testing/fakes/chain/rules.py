@@ -12,9 +12,9 @@ from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, AnyTable, verify_certificate_for_curve
-from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.certificate.table_rule import table_lifetime
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
 from hourglass.errors import PointError, RefusedError, RevertedError

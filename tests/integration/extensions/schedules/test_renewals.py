@@ -172,8 +172,8 @@ async def start_aggregator(world: World, who: int, stack: AsyncExitStack) -> agg
     contracts = aggregator_node.Contracts(
         initiators=EvmInitiators(chain, await open_deliveries(chain, config.chain), renewals.schedules),
         table_checks={
-            chain.chain_id: partial(TableChecker().accepts, chain),
-            DESTINATION: remote.accepts_table,
+            chain.chain_id: partial(TableChecker().read, chain),
+            DESTINATION: remote.read_table,
         },
     )
     extensions = aggregator_extensions(schedules=renewals.schedules, renewals=renewals)
