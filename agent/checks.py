@@ -124,6 +124,8 @@ class Rejection:
     """The certified ticks that a proposed series lacks."""
     frames: str = field(default="", compare=False)
     """The frames of the author's code, if it raised an exception."""
+    not_before: ChainTime | None = field(default=None, compare=False)
+    """Set for an unmet condition: the time before which it stays unmet, or 0 if it may hold at any moment."""
 
     def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""

@@ -14,6 +14,7 @@ from agent.event_search import EventSearch, FoundEvents, SearchCache
 from agent.handlers import Handlers, Invocation
 from agent.read_point import ReadBlock, attempt_start_read_point, earliest_satisfied_block, latest_read_point
 from agent.remote_deliveries import AlwaysDelivered
+from agent.signing_times import earliest_condition_time
 from agent.view_conditions import ViewCalls
 from hourglass.certificate.digests import approval_digest
 from hourglass.chain.approvals import explain_prefixed_approval, verified_approvals
@@ -110,6 +111,7 @@ async def evaluate_condition(
         inputs = replace(inputs, condition=await calls.resolved(calls.block.number), facts=facts)
     description = describe_condition(condition)
     waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
+    unmet = partial(Rejection, Reason.CONDITION_UNMET, not_before=earliest_condition_time(condition))
     try:
         if inputs.is_satisfied():
             if calls is not None:
@@ -121,12 +123,12 @@ async def evaluate_condition(
                 )
             return met
     except TriggerDataError as error:
-        return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}: {error}.")
+        return unmet(f"{waiting_text}: {error}.")
     if listed := approvers(condition):
         invalid = (approval for approval in watched or () if approval not in approvals)
         if prefixed := explain_prefixed_approval(invalid, facts.approval_digest, listed):
-            return Rejection(Reason.CONDITION_UNMET, f"{prefixed} {waiting_text}.")
-    return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
+            return unmet(f"{prefixed} {waiting_text}.")
+    return unmet(f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
 
 
 def _check_alarms(condition: Condition, request: PhaseRequest) -> Rejection | None:

@@ -11,10 +11,25 @@ from agent.checks import ChainSnapshot, Rejection, reject_unless
 from hourglass.certificate.slots import Slot
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_timeout_s
-from hourglass.workflow.alarms import decode_found
+from hourglass.workflow.alarms import Found, decode_found, encode_found
+from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.speculation import can_run_speculatively
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
+from hourglass.workflow.trigger_conditions import (
+    AllOf,
+    AnyOf,
+    BlockThreshold,
+    CallReturnsTrue,
+    ChainEvent,
+    Condition,
+    ResultDelivered,
+    TimeThreshold,
+    alarm_phases_in,
+    leaves_of,
+)
+from hourglass.workflow.trigger_encoding import decode
 from messages.types import PhaseRequest
 
 
@@ -40,6 +55,54 @@ def earliest_inputs_time(request: PhaseRequest, snapshot: ChainSnapshot) -> Chai
             with suppress(ValueError):
                 times.append(decode_found(result).time - LEAD_S - TOLERANCE_S)
     return ChainTime(max(times))
+
+
+def may_speculate_without_alarm(phase: PhaseDefinition) -> bool:
+    """Return False for a phase that is never speculative, or only on inputs that an alarm dates."""
+    if not phase.dependencies or PLANS[phase.phase_type].ticks:
+        return False
+    if not phase.trigger_condition or not alarm_phases_in(
+        decode(phase.trigger_condition, phase.dependencies)
+    ):
+        return True
+    return can_run_speculatively(phase, [(index, encode_found(Found(b""))) for index in phase.dependencies])
+
+
+def earliest_condition_time(condition: Condition) -> ChainTime:
+    """Return the time before which the condition's time thresholds keep it false, or 0."""
+    match condition:
+        case AllOf(parts):
+            return max(map(earliest_condition_time, parts))
+        case AnyOf(parts):
+            return min(map(earliest_condition_time, parts))
+        case TimeThreshold(when):
+            return ChainTime(when)
+        case _:
+            return ChainTime(0)
+
+
+def is_dated_by_chain(phase: PhaseDefinition) -> bool:
+    """Return True if the chain proves that the phase's condition was false before the block that satisfied it.
+
+    A view call may have been true before, an endpoint may omit an earlier event, and code may change its condition.
+    """
+    if not phase.trigger_condition:
+        return False
+    condition = decode(phase.trigger_condition, phase.dependencies)
+    can_recur = any(isinstance(leaf, ChainEvent | CallReturnsTrue) for leaf in leaves_of(condition))
+    return not can_recur and _needs_unique_block(condition)
+
+
+def _needs_unique_block(condition: Condition) -> bool:
+    match condition:
+        case AllOf(parts):
+            return any(map(_needs_unique_block, parts))
+        case AnyOf(parts):
+            return all(map(_needs_unique_block, parts))
+        case TimeThreshold() | BlockThreshold() | ResultDelivered(chain_id=None):
+            return True
+        case _:
+            return False
 
 
 def check_series_time(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from agent.checks import ChainSnapshot, check_tick
 from agent.releases.port import ReleaseId
+from agent.signing_times import may_speculate_without_alarm
 from agent.state_changes import StateChanges
 from agent.stream_snapshots import (
     MAX_AGE_S,
@@ -71,6 +72,8 @@ class SlotReader:
     """The start times of the latest executions with speculative phases."""
     _digests: BoundedCache[bytes, bytes | None] = field(default_factory=lambda: BoundedCache(MAX_EXECUTIONS))
     """The release digest in each recent definition, by the definition's hash. Finding it decodes every phase."""
+    _needs_deferral: BoundedCache[bytes, bool] = field(default_factory=lambda: BoundedCache(MAX_EXECUTIONS))
+    """By the definition's hash: True if a restart during the ticks could keep a later phase from being signed."""
 
     def __post_init__(self) -> None:
         self._changes = StateChanges(self.chain, self.streams.apply)
@@ -256,9 +259,15 @@ class SlotReader:
         if view is None:
             self.streams.drop(slot)
             raise ChainError(Reason.UNKNOWN_EXECUTION)
+        if view.status is PhaseStatus.PENDING:
+            # It has no operator table yet, and a failed read of one would hide that the endpoint lags.
+            self.streams.drop(slot)
+            detail = f"Attempt {slot.attempt} has not started as of block {view.block}."
+            raise ChainError(Reason.UNKNOWN_EXECUTION, detail)
         snapshot = await self._build_snapshot(slot, view)
         # Only pending phases are signed speculatively, so only the first attempt is affected.
-        if self.is_committed and slot.tick == 0 and slot.attempt == 1:
+        needs_start = not slot.tick or self._needs_deferral.get(view.definition_hash)
+        if self.is_committed and slot.attempt == 1 and needs_start:
             snapshot = replace(snapshot, speculation_since=await self._execution_start(slot.execution_id))
         return snapshot
 
@@ -273,6 +282,10 @@ class SlotReader:
             view = replace(view, started_block=self._trigger_block(slot, view))
         if workflow.definition_hash not in self._digests:
             self._digests[workflow.definition_hash] = release_of(workflow.definition)
+        if self.is_committed and workflow.definition_hash not in self._needs_deferral:
+            self._needs_deferral[workflow.definition_hash] = any(
+                map(may_speculate_without_alarm, workflow.definition.phases)
+            )
         digest = self._digests[workflow.definition_hash]
         release = None if digest is None else ReleaseId(workflow.creator, digest)
         phases = workflow.definition.phases

@@ -6,6 +6,7 @@ from itertools import islice
 
 from prometheus_client.metrics_core import Metric as Family
 
+from aggregator.attempt.quorum_health import is_blocked_by_watermarks
 from aggregator.attempt.timings import Step
 from aggregator.metrics import AT_RISK, INBOX, MIN_PHASE_SAMPLES, OPEN, MonitoredAttempt
 from hourglass.certificate.certification import AnyTable
@@ -75,10 +76,11 @@ def open_phase_metrics(
 
 def _is_at_risk(attempt: MonitoredAttempt, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
     session, terms = attempt.session, attempt.session.terms
-    is_long_running = terms.plan.ticks or terms.awaits_condition
     # A speculative phase is not at risk: if speculation fails, it is signed after its on-chain start.
-    if is_long_running or terms.is_speculative or session.decision is not None:
+    if terms.plan.ticks or terms.is_speculative or session.decision is not None:
         return False
+    if terms.awaits_condition:
+        return is_blocked_by_watermarks(session, attempt.answers)
     if session.chain_time - terms.started_at > terms.duration_s / 2:
         return True
     threshold = terms.phase.consensus_threshold

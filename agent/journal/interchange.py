@@ -6,6 +6,7 @@ same responses as before.
 
     {"version": 1, "operator": "0x…", "watermark": 1700000000, "alive": 1700000012,
      "operator_sets": [{"avs": "0x…", "number": 1}, …],
+     "deferrals": [{"avs": "0x…", "number": 1, "execution": "0x…", "phase": 0, "attempt": 1, "until": 1700086400}, …],
      "attestations": [{"digest": "0x…", "message": "0x…"}, …],
      "observations": [{"message": "0x…"}, …],
      "past": [{"execution": "0x…", "phase": 0, "attempt": 1}, …]}
@@ -18,12 +19,19 @@ conflicting digest aborts the import before anything is written.
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from agent.journal.port import JournalEntry, MergeableJournal, PrunedAttempt, SlotJournal
+from agent.journal.port import (
+    Deferrals,
+    DeferralScope,
+    JournalEntry,
+    MergeableJournal,
+    PrunedAttempt,
+    SlotJournal,
+)
 from hourglass.errors import DecodeError, SignerError
 from hourglass.reasons import Reason
 from hourglass.settings.types import ChecksummedAddress, StrictModel
@@ -59,6 +67,7 @@ class JournalContents:
     past: Iterable[PrunedAttempt] = ()
     operator_sets: tuple[OperatorSetId, ...] = ()
     """The sets for which the heartbeat `alive` vouches. Empty if the journal does not record them."""
+    deferrals: Deferrals = field(default_factory=dict)
 
 
 class _OperatorSet(StrictModel):
@@ -81,6 +90,10 @@ class _PrunedAttempt(StrictModel):
     attempt: Number
 
 
+class _Deferral(_OperatorSet, _PrunedAttempt):
+    until: Time
+
+
 class _InterchangeFile(StrictModel):
     version: int
     operator: str
@@ -90,6 +103,7 @@ class _InterchangeFile(StrictModel):
     observations: tuple[_Observation, ...]
     past: tuple[_PrunedAttempt, ...] = ()
     operator_sets: tuple[_OperatorSet, ...] = ()
+    deferrals: tuple[_Deferral, ...] = ()
 
 
 def encode_journal(contents: JournalContents) -> Iterator[bytes]:
@@ -104,6 +118,8 @@ def encode_journal(contents: JournalContents) -> Iterator[bytes]:
     if contents.operator_sets:
         sets = ({"avs": str(avs), "number": number} for avs, number in contents.operator_sets)
         yield from _encode_list("operator_sets", sets)
+    if contents.deferrals:
+        yield from _encode_list("deferrals", (_encode_deferral(*item) for item in contents.deferrals.items()))
     attested = (
         {"digest": "0x" + entry.digest.hex(), "message": "0x" + encode(entry.attestation).hex()}
         for entry in contents.entries
@@ -117,6 +133,12 @@ def encode_journal(contents: JournalContents) -> Iterator[bytes]:
     )
     yield from _encode_list("past", past)
     yield b"}\n"
+
+
+def _encode_deferral(scope: DeferralScope, until: ChainTime) -> Mapping[str, object]:
+    (avs, number), execution, phase, attempt = scope
+    where = {"execution": "0x" + execution.hex(), "phase": phase, "attempt": attempt}
+    return {"avs": str(avs), "number": number, **where, "until": until}
 
 
 def _encode_list(name: str, entries: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
@@ -136,7 +158,11 @@ def decode_journal(data: bytes) -> JournalContents:
         entries = tuple(_parse_entry(entry, operator) for entry in file.attestations)
         observations = tuple(_parse_observation(entry, operator) for entry in file.observations)
         past = tuple(map(_parse_pruned_attempt, file.past))
-        sets = tuple(OperatorSetId(Address.parse(each.avs), each.number) for each in file.operator_sets)
+        sets = tuple(map(_parse_operator_set, file.operator_sets))
+        deferrals = {
+            DeferralScope(_parse_operator_set(entry), *_parse_pruned_attempt(entry)): ChainTime(entry.until)
+            for entry in file.deferrals
+        }
     except ValidationError as error:
         first = error.errors()[0]
         where = ".".join(str(part) for part in first["loc"])
@@ -146,7 +172,9 @@ def decode_journal(data: bytes) -> JournalContents:
     except ValueError as error:
         raise DecodeError(Reason.MALFORMED, f"{error}.") from error
     alive = None if file.alive is None else ChainTime(file.alive)
-    return JournalContents(operator, ChainTime(file.watermark), alive, entries, observations, past, sets)
+    return JournalContents(
+        operator, ChainTime(file.watermark), alive, entries, observations, past, sets, deferrals
+    )
 
 
 def merge(contents: JournalContents, into: MergeableJournal) -> int:
@@ -169,7 +197,9 @@ def merge(contents: JournalContents, into: MergeableJournal) -> int:
     alive = contents.alive or ChainTime(0)
     # The later heartbeat is kept, and it vouches only for the sets of its own journal.
     sets = contents.operator_sets if alive > (into.last_heartbeat or 0) else ()
-    into.record_all(new, contents.observations, alive, contents.watermark, contents.past, sets)
+    into.record_all(
+        new, contents.observations, alive, contents.watermark, contents.past, sets, contents.deferrals
+    )
     return len(new)
 
 
@@ -184,7 +214,16 @@ def journal_contents(
     # The format has one watermark for all operator sets.
     watermark = max([journal.watermark, *journal.set_watermarks.values()])
     sets = tuple(sorted(journal.set_watermarks))
-    return JournalContents(operator, watermark, journal.last_heartbeat, entries, observations, past, sets)
+    return JournalContents(
+        operator,
+        watermark,
+        journal.last_heartbeat,
+        entries,
+        observations,
+        past,
+        sets,
+        journal.read_deferrals(),
+    )
 
 
 def _parse_entry(entry: _Attestation, operator: Address) -> JournalEntry:
@@ -206,6 +245,10 @@ def _parse_observation(entry: _Observation, operator: Address) -> Observation:
             f"a journal entry under `observations` is not an observation signed by operator {operator}"
         )
     return message
+
+
+def _parse_operator_set(entry: _OperatorSet) -> OperatorSetId:
+    return OperatorSetId(Address.parse(entry.avs), entry.number)
 
 
 def _parse_pruned_attempt(entry: _PrunedAttempt) -> PrunedAttempt:

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.workflow.identifiers import Attempt, ChainTime, Digest, ExecutionId, OperatorSetId, PhaseIndex
@@ -12,6 +12,18 @@ from messages.types import Attestation, Observation
 
 PrunedAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
 """An attempt whose signatures have been pruned from the journal."""
+
+
+class DeferralScope(NamedTuple):
+    """Round 0 of an attempt or, with attempt 0, the speculative rounds of a whole execution."""
+
+    operator_set: OperatorSetId
+    execution_id: ExecutionId
+    phase_index: PhaseIndex = PhaseIndex(0)
+    attempt: Attempt = Attempt(0)
+
+
+Deferrals = Mapping[DeferralScope, ChainTime]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +95,18 @@ class SlotJournal(Protocol):
         """Durably advance the heartbeat time and the watermark. Neither value ever decreases."""
         ...
 
+    def deferred_until(self, scope: DeferralScope) -> ChainTime:
+        """Return the time before which nothing new is signed in the scope, or 0."""
+        ...
+
+    def read_deferrals(self) -> Deferrals:
+        """Return all deferrals, for an export."""
+        ...
+
+    def record_deferral(self, scope: DeferralScope, until: ChainTime) -> None:
+        """Durably record the deferral unless the scope already has one."""
+        ...
+
     def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
         """Durably replace the operator sets that the journal protects. A set that is new to it gets the watermark
         `since`, because another journal may hold its earlier signatures.
@@ -108,6 +132,7 @@ class MergeableJournal(SlotJournal, Protocol):
         watermark: ChainTime,
         past: Iterable[PrunedAttempt] = (),
         operator_sets: Collection[OperatorSetId] = (),
+        deferrals: Deferrals | None = None,
     ) -> None:
         """Add another journal's entries in one durable, atomic commit. Existing entries are kept.
 

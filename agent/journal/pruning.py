@@ -75,6 +75,7 @@ def plan_pruning(connection: sqlite3.Connection, now: ChainTime) -> tuple[ChainT
         (f"{INSERT_PRUNED_ATTEMPTS} {_oldest_rows_clause('attestations')}", [(attested, PRUNE_BATCH_SIZE)]),
         (f"DELETE {_oldest_rows_clause('attestations')}", [(attested, PRUNE_BATCH_SIZE)]),
         (f"DELETE {_oldest_rows_clause('observations')}", [(observed, PRUNE_BATCH_SIZE)]),
+        ("DELETE FROM deferrals WHERE until < ?", [(time,)]),
         ("DELETE FROM days WHERE time < ?", [(time,)]),
     )
 

@@ -29,8 +29,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
+from agent.journal.deferrals import (
+    CREATE_DEFERRALS,
+    SELECT_DEFERRAL,
+    insert_deferrals,
+    read_deferrals,
+    scope_key,
+)
 from agent.journal.operator_sets import CREATE_OPERATOR_SETS, plan_set_watermarks
-from agent.journal.port import RETAINED_TICKS, JournalEntry, PrunedAttempt
+from agent.journal.port import RETAINED_TICKS, Deferrals, DeferralScope, JournalEntry, PrunedAttempt
 from agent.journal.pruning import (
     CREATE_CHECKPOINTS,
     CREATE_PRUNED_ATTEMPTS,
@@ -141,6 +148,8 @@ class Journal:
     """Attestations waiting to be written. Each belongs to a thread that is waiting for the journal's lock."""
     _may_have_pruned: bool = True
     """True if any attempt may have been pruned. While False, lookups in the table of pruned attempts are skipped."""
+    _may_have_deferrals: bool = True
+    """While False, lookups of deferrals are skipped, so that they need not wait for a commit."""
     _transaction: _Transaction | None = None
     """The open transaction of the thread that holds the lock, if any."""
     _slots: SlotFilter = field(default_factory=SlotFilter)
@@ -196,6 +205,7 @@ class Journal:
             opened = cls(path, connection, mark, generation, alive, watermark, lock, generation)
             opened._may_have_pruned = has_pruned
             with _translate_storage_errors(path, sqlite3.Error):
+                opened._may_have_deferrals = bool(opened._fetch_first_row("SELECT 1 FROM deferrals LIMIT 1"))
                 opened._slots.add(connection.execute(PHASES))
                 opened._set_watermarks = {
                     OperatorSetId(Address(avs), number): since
@@ -370,6 +380,22 @@ class Journal:
             self._may_have_pruned |= pruning_watermark > 0
             self._write_with_timestamps(alive, ChainTime(max(watermark, pruning_watermark)), *changes)
 
+    def deferred_until(self, scope: DeferralScope) -> ChainTime:
+        """Return the time before which nothing new is signed in the scope, or 0."""
+        row = self._fetch_first_row(SELECT_DEFERRAL, scope_key(scope)) if self._may_have_deferrals else None
+        return ChainTime(0 if row is None else row[0])
+
+    def read_deferrals(self) -> Deferrals:
+        """Return all deferrals, for an export."""
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
+            return read_deferrals(self._connection)
+
+    def record_deferral(self, scope: DeferralScope, until: ChainTime) -> None:
+        """Durably record the deferral unless the scope already has one."""
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
+            self._may_have_deferrals = True
+            self._write(insert_deferrals({scope: until}))
+
     def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
         """Durably replace the operator sets that the journal protects. A new set gets the watermark `since`."""
 
@@ -391,6 +417,7 @@ class Journal:
         watermark: ChainTime,
         past: Iterable[PrunedAttempt] = (),
         operator_sets: Collection[OperatorSetId] = (),
+        deferrals: Deferrals | None = None,
     ) -> None:
         """Add another journal's entries in one durable, atomic commit. Existing entries are kept.
 
@@ -398,13 +425,14 @@ class Journal:
         """
         protected = dict.fromkeys(operator_sets, ChainTime(0))
         with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
-            self._may_have_pruned = True
+            self._may_have_pruned = self._may_have_deferrals = True
             self._write_with_timestamps(
                 alive,
                 watermark,
                 (f"INSERT OR IGNORE INTO {ATTESTATION_VALUES}", self._attestation_rows(entries)),
                 (f"INSERT OR IGNORE INTO {OBSERVATION_VALUES}", self._observation_rows(observations)),
                 ("INSERT OR IGNORE INTO past VALUES (?, ?, ?)", past),
+                insert_deferrals(deferrals or {}),
                 *(_replace_operator_sets(protected) if protected else ()),
             )
             self._set_watermarks = protected or self._set_watermarks
@@ -571,6 +599,7 @@ def _prepare_schema(connection: sqlite3.Connection) -> int:
     connection.execute(strip_strict_if_unsupported(CREATE_CHECKPOINTS))
     connection.execute(strip_strict_if_unsupported(CREATE_PRUNED_ATTEMPTS))
     connection.execute(strip_strict_if_unsupported(CREATE_OPERATOR_SETS))
+    connection.execute(strip_strict_if_unsupported(CREATE_DEFERRALS))
     (healthy,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if healthy != "ok":
         raise ValueError(f"the journal is damaged: {healthy}")

@@ -13,9 +13,10 @@ from dataclasses import dataclass, field
 
 from agent.signer.config import RemoteSignerConfig, host_and_port
 from agent.signer.port import SigningHistory
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
+    DeferralResponse,
     ErrorResponse,
     HeartbeatRequest,
     HeartbeatResponse,
@@ -167,6 +168,11 @@ class RemoteSigner:
             raise _invalid_response_error("The remote signer's attestation does not match the request")
         return response
 
+    def defer(self, deferral: Deferral) -> None:
+        """Request a deferral. A signer of release 0.7.0 or earlier raises SignerError(UNKNOWN_MESSAGE)."""
+        if not isinstance(self._request(deferral), DeferralResponse):
+            raise _invalid_response_error("The remote signer did not acknowledge the deferral")
+
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
     def _request(self, request: SignerRequest) -> SignerResponse:
@@ -184,7 +190,8 @@ class RemoteSigner:
         except DecodeError as error:
             raise _invalid_response_error(error.detail.rstrip(".")) from error
         if isinstance(response, ErrorResponse):
-            if self._is_committed and response.reason_code == Reason.UNKNOWN_MESSAGE.code:
+            is_unknown = response.reason_code == Reason.UNKNOWN_MESSAGE.code
+            if self._is_committed and is_unknown and not isinstance(request, Deferral):
                 detail = (
                     f"The signer at {self._location} is of an earlier release, which could get an operator with "
                     "`committed_to_judge` slashed: update the signer."

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from typing import NamedTuple, Protocol
 
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId
@@ -88,4 +88,8 @@ class OperatorSigner(Protocol):
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
         """Sign and journal a result, unless doing so could be equivocation."""
+        ...
+
+    def defer(self, deferral: Deferral) -> None:
+        """Journal a promise not to sign before a time, if the journal is complete for the promise's scope."""
         ...

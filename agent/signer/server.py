@@ -30,11 +30,12 @@ import structlog
 from agent.config import SignerConfig
 from agent.signer.config import SignerListenConfig, host_and_port
 from agent.signer.port import MAX_CLOCK_SKEW_S, OperatorSigner
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
     MAX_DETAIL_CHARACTERS,
     MAX_KEYS,
+    DeferralResponse,
     ErrorResponse,
     HeartbeatRequest,
     HeartbeatResponse,
@@ -106,6 +107,10 @@ class SigningService:
             case UnsignedAttestation():
                 self._require_signing_allowed(request.slot, request.operator_set)
                 return self.signer.attest(request)
+            case Deferral():
+                self._require_signing_allowed(request.slot, request.operator_set)
+                self.signer.defer(request)
+                return DeferralResponse()
 
     def _record_heartbeat(self, now: ChainTime, is_starting: bool) -> bool:
         ahead = now - self.clock()

@@ -17,7 +17,7 @@ The methods block for an fsync or for a remote key's response, so call them in a
 
 import threading
 from collections.abc import Mapping
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -25,8 +25,9 @@ import structlog
 
 from agent.journal.freshness import compute_startup_watermark
 from agent.journal.port import SlotJournal
+from agent.signer.deferrals import apply_deferrals, scope_of
 from agent.signer.port import SigningHistory
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from hourglass.bls.signatures import BlsSigner, LocalBlsSigner
 from hourglass.certificate.digests import (
     SignedObservation,
@@ -43,7 +44,7 @@ from hourglass.chain.calls import Account
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorSetId
-from hourglass.workflow.speculation import format_round
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, format_round
 from messages.types import Attestation, Observation
 
 LOCK_STRIPES = 64
@@ -101,6 +102,12 @@ class Signer:
         compare=False,
     )
     """Striped locks that ensure that only one thread at a time signs in a slot."""
+    _speculation_locks: tuple[threading.Lock, ...] = field(
+        default_factory=lambda: tuple(threading.Lock() for _ in range(LOCK_STRIPES)),
+        repr=False,
+        compare=False,
+    )
+    """Striped by execution, so that no speculative signature reaches the journal after a deferral forbids it."""
     _observation_keys: dict[OperatorSetId, ObservationKey] = field(
         default_factory=dict, repr=False, compare=False
     )
@@ -192,6 +199,7 @@ class Signer:
             TICK_SIGNED: Another value was signed for the tick, in any round.
             RESULT_SIGNED: Another result was signed in a round that must share this round's result.
             BELOW_WATERMARK: The journal may lack a conflicting signature.
+            NOT_AHEAD, CONDITION_UNMET: The signature would break a deferral.
             JOURNAL_UNAVAILABLE: The signature could not be written to disk.
             KEY_MISSING: The operator has no key for the operator set.
             SIGNER_UNREACHABLE, SIGNER_REFUSED, SIGNER_FALSE: A remote key failed.
@@ -200,31 +208,50 @@ class Signer:
         entry = self.journal.attestation(slot)
         if entry is None:
             # Rounds that must share a result use the same lock, so they are signed sequentially.
-            with self._slot_locks[
-                hash(slot.observation_slot if is_single_result_round(slot) else slot) % LOCK_STRIPES
-            ]:
+            with (
+                self._lock_slot(slot.observation_slot if is_single_result_round(slot) else slot),
+                self._lock_speculation(slot, slot.round >= FIRST_SPECULATIVE_ROUND),
+            ):
                 # Check the journal before signing, so that a conflicting digest never reaches a key, local or remote.
                 entry = self.journal.attestation(slot)
                 if entry is None:
                     self._check_other_rounds(unsigned)
                     # Check this last: another thread may have pruned a row just before the lookups above.
-                    self._check_watermark(unsigned)
+                    self._check_watermark(unsigned, apply_deferrals(unsigned, self.journal))
                     entry = self.journal.record_attestation(digest, self._sign(digest, unsigned))
         if entry.digest != digest:
             self._reject_equivocation(slot, entry.digest, digest)
         return entry.attestation
 
-    def _check_watermark(self, unsigned: UnsignedAttestation) -> None:
+    def defer(self, deferral: Deferral) -> None:
+        """Journal a deferral, unless its scope has one. Raises SignerError(BELOW_WATERMARK | JOURNAL_UNAVAILABLE)."""
+        slot, scope = deferral.slot, scope_of(deferral, deferral.is_speculation)
+        with self._lock_slot(slot), self._lock_speculation(slot, deferral.is_speculation):
+            # A deferral is never extended: a backup from before the extension would still sign at the first time.
+            promised = self.journal.deferred_until(scope)
+            self._check_watermark(deferral, max(deferral.began, promised))
+            if deferral.until and not promised:
+                self.journal.record_deferral(scope, deferral.until)
+
+    def _lock_slot(self, slot: ObservationSlot | Slot) -> AbstractContextManager[object]:
+        return self._slot_locks[hash(slot) % LOCK_STRIPES]
+
+    def _lock_speculation(
+        self, slot: ObservationSlot | Slot, applies: bool
+    ) -> AbstractContextManager[object]:
+        return self._speculation_locks[hash(slot.execution_id) % LOCK_STRIPES] if applies else nullcontext()
+
+    def _check_watermark(self, unsigned: UnsignedAttestation | Deferral, began: ChainTime) -> None:
         """Raise SignerError(BELOW_WATERMARK) if the journal may lack a conflicting signature."""
-        if unsigned.began < self.journal.watermark:
+        if began < self.journal.watermark:
             raise SignerError(
                 Reason.BELOW_WATERMARK,
-                f"The attempt started at {unsigned.began}, before the journal's watermark {self.journal.watermark}.",
+                f"Signing was possible from {began}, before the journal's watermark {self.journal.watermark}.",
             )
-        if unsigned.began < (since := self.journal.set_watermarks.get(unsigned.operator_set, 0)):
+        if began < (since := self.journal.set_watermarks.get(unsigned.operator_set, 0)):
             raise SignerError(
                 Reason.BELOW_WATERMARK,
-                f"The attempt started at {unsigned.began}, but this journal has recorded operator set "
+                f"Signing was possible from {began}, but this journal has recorded operator set "
                 f"{unsigned.operator_set} only since {since}.",
             )
         if self.journal.is_pruned(unsigned.slot):

@@ -13,7 +13,7 @@ from typing import Any
 import msgpack
 
 from agent.signer.port import SigningHistory
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from hourglass.bls.curve import COORDINATE_BYTES, G2_BYTES, G2Point
 from hourglass.certificate.observations import SetKey
 from hourglass.certificate.operator_table import CurveType
@@ -117,6 +117,11 @@ class HeartbeatResponse:
 
 
 @dataclass(frozen=True, slots=True)
+class DeferralResponse:
+    """The response that confirms a deferral."""
+
+
+@dataclass(frozen=True, slots=True)
 class ErrorResponse:
     """The response to a request that failed or was rejected."""
 
@@ -125,9 +130,17 @@ class ErrorResponse:
     detail: str
 
 
-SignerRequest = IdentityRequest | RecallRequest | HeartbeatRequest | UnsignedObservation | UnsignedAttestation
+SignerRequest = (
+    IdentityRequest | RecallRequest | HeartbeatRequest | UnsignedObservation | UnsignedAttestation | Deferral
+)
 SignerResponse = (
-    IdentityResponse | SigningHistory | HeartbeatResponse | Observation | Attestation | ErrorResponse
+    IdentityResponse
+    | SigningHistory
+    | HeartbeatResponse
+    | Observation
+    | Attestation
+    | DeferralResponse
+    | ErrorResponse
 )
 
 
@@ -197,6 +210,19 @@ REQUESTS: Tables = {
             "result": ATTESTED,
             "began": TIME,
             "ecdsa_domain": optional_codec(WORD),
+            "head_time": optional_codec(TIME),
+            "slot_began": optional_codec(TIME),
+            "follows_alarm": optional_codec(FLAG),
+        },
+    ),
+    "defer": (
+        Deferral,
+        {
+            "slot": OBSERVATION_SLOT,
+            "operator_set": OPERATOR_SET,
+            "began": TIME,
+            "until": UINT32_FIELD,
+            "is_speculation": FLAG,
         },
     ),
 }
@@ -213,6 +239,7 @@ RESPONSES: Tables = {
         },
     ),
     "noted": (HeartbeatResponse, {"doubtful": FLAG}),
+    "deferred": (DeferralResponse, {}),
     "failed": (
         ErrorResponse,
         {"reason_code": text_codec(MAX_CODE_CHARACTERS), "detail": text_codec(MAX_DETAIL_CHARACTERS)},

@@ -34,8 +34,9 @@ from agent.series_checks import (
     check_series_proposal,
     check_tick_certificate,
 )
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
-from agent.signing_times import check_inputs_time, earliest_inputs_time, earliest_slot_time
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
+from agent.signing_times import check_inputs_time, earliest_inputs_time, earliest_slot_time, is_dated_by_chain
+from agent.verification.waits import plan_result_deferral, plan_speculation_deferral
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.observations import set_key_of
@@ -55,6 +56,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.speculation import can_run_speculatively
+from hourglass.workflow.tick_clock import LEAD_S
 from messages.types import (
     Attestation,
     Observation,
@@ -106,6 +108,10 @@ class SigningIO(Protocol):
 
     async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Rejection:
         """Journal and sign a result."""
+        ...
+
+    async def defer(self, deferral: Deferral) -> Rejection | None:
+        """Journal a deferral. Return a rejection only if the journal does not cover its scope."""
         ...
 
 
@@ -161,7 +167,31 @@ class SigningPermit(Generic[E]):
     async def observe(self, value: bytes) -> Observation | Rejection:
         """Sign the operator's own observation."""
         assert self._observation is not None, "the message does not call for an observation"
+        if self._observation.slot.tick and isinstance(self.snapshot, ChainSnapshot):
+            await self._end_speculation(self._observation.slot, self.snapshot, 0)
         return await self._signing.observe(replace(self._observation, value=value))
+
+    async def wait(self, not_before: ChainTime) -> Rejection | None:
+        """Prepare the journal for an unmet condition. Return a rejection if the result could not be signed anyway."""
+        assert self._attestation is not None, "the message does not call for a result"
+        assert isinstance(self.snapshot, ChainSnapshot)
+        slot = self._attestation.slot.observation_slot
+        await self._end_speculation(slot, self.snapshot, not_before)
+        deferral = plan_result_deferral(slot, self.snapshot, not_before)
+        return None if deferral is None else await self._signing.defer(deferral)
+
+    def after_condition(self, met_at: int) -> "SigningPermit[E]":
+        """Date the result from the block that satisfied the condition, if nothing could be signed before it."""
+        assert self._attestation is not None, "the message does not call for a result"
+        assert isinstance(self.snapshot, ChainSnapshot)
+        began = ChainTime(met_at - LEAD_S)  # The margin covers a reorg that moves the block.
+        if began <= self.snapshot.view.started_at or not is_dated_by_chain(self.snapshot.phase):
+            return self
+        return replace(self, _attestation=replace(self._attestation, began=began))
+
+    async def _end_speculation(self, slot: ObservationSlot, snapshot: ChainSnapshot, not_before: int) -> None:
+        if deferral := plan_speculation_deferral(slot, snapshot, not_before):
+            await self._signing.defer(deferral)
 
 
 @overload
@@ -304,12 +334,21 @@ def _issue_signing_permit(
 def _unsigned_result(
     slot: Slot, snapshot: ChainSnapshot, can_speculate: bool, inputs_time: int = 0
 ) -> UnsignedAttestation:
-    view, began = snapshot.view, earliest_slot_time(slot, snapshot)
+    view, began, slot_began = snapshot.view, earliest_slot_time(slot, snapshot), None
     if can_speculate and slot.round == 0 and snapshot.speculation_since is not None:
         # Round 0 must not contradict a speculative signature for the same inputs, which may precede the phase.
-        began = ChainTime(min(began, max(snapshot.speculation_since, inputs_time)))
+        slot_began, began = began, ChainTime(min(began, max(snapshot.speculation_since, inputs_time)))
     pinned = view.operator_set, view.inputs_hash, view.reference_timestamp
-    return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(snapshot.table))
+    return UnsignedAttestation(
+        slot,
+        *pinned,
+        b"",
+        began,
+        _ecdsa_domain(snapshot.table),
+        head_time=snapshot.head_time,
+        slot_began=slot_began,
+        follows_alarm=inputs_time > 0,
+    )
 
 
 def _unsigned_report(slot: ObservationSlot, snapshot: ReportSnapshot) -> UnsignedAttestation:

@@ -1,6 +1,6 @@
 """Passes verified values to the operator's signer without blocking the event loop."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import structlog
 
@@ -8,11 +8,19 @@ from agent.checks import Rejection
 from agent.metrics import AgentMetrics
 from agent.signer.port import OperatorSigner
 from agent.signer.queue import SigningQueue
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.timed_steps import timed_step
 from agent.tracing import AgentSpans
+from hourglass.chain.loop_time import loop_time
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import SignerError
+from hourglass.reasons import Reason
 from messages.types import Attestation, Observation
+
+MAX_DEFERRALS = 4_096
+"""Maximum number of deferrals whose outcome is cached. Matches the node's limit on duties."""
+RECHECK_S = 60.0
+"""Seconds after which a deferral is requested again. A remote signer may have restarted or been upgraded."""
 
 log = structlog.get_logger(__name__)
 
@@ -25,6 +33,9 @@ class NodeSigning:
     queue: SigningQueue
     metrics: AgentMetrics
     spans: AgentSpans
+    _deferrals: BoundedCache[Deferral, tuple[float, Rejection | None]] = field(
+        default_factory=lambda: BoundedCache(MAX_DEFERRALS)
+    )
 
     @timed_step("sign")
     async def observe(self, unsigned: UnsignedObservation) -> Observation | Rejection:
@@ -46,3 +57,23 @@ class NodeSigning:
         if slot.tick == 0:
             log.info("signed", execution=slot.execution_id.hex(), phase=slot.phase_index)
         return attestation
+
+    async def defer(self, deferral: Deferral) -> Rejection | None:
+        """Journal a deferral. Return a rejection only if the journal does not cover its scope."""
+        cached = self._deferrals.get(deferral)
+        if cached is not None and loop_time() < cached[0] + RECHECK_S:
+            return cached[1]
+        rejection = None
+        try:
+            await self.queue.submit(self.signer, self.signer.defer, deferral)
+        except SignerError as error:
+            if error.reason is Reason.BELOW_WATERMARK:
+                rejection = Rejection(error.reason, error.detail)
+            elif cached is None:
+                log.warning(
+                    "the signer recorded no deferral, so a restart may cost this attempt",
+                    reason=error.reason.code,
+                    execution=deferral.slot.execution_id.hex(),
+                )
+        self._deferrals.put_most_recent(deferral, (loop_time(), rejection))
+        return rejection

@@ -47,6 +47,10 @@ MAX_CONDITION_POLL_INTERVAL_S = 15.0
 
 MAX_BACKOFF_MULTIPLIER = 8
 """Maximum backoff between repeated requests for results, as a multiple of the initial interval."""
+START_BLOCKS = 6
+"""Blocks within which a healthy operator joins an attempt: two confirmations, two of endpoint lag, and two to spare."""
+START_REQUESTS_PER_BLOCK = 3
+"""Requests per block during `START_BLOCKS`. Each block may let more operators sign, so backoff must not skip one."""
 MIN_REQUESTS_PER_PHASE = 20
 """Minimum number of times that a request is sent during a long phase.
 
@@ -89,6 +93,7 @@ class SlotTimers:
     """Time of the oldest request that has had no response yet."""
     _response_latency_s: float = 0.0
     """Latency of the first response to the latest request."""
+    _first_request_at: float = float("inf")
     _last_request_at: float | None = None
     """Time of the latest request, or None if the next request must not be delayed."""
     _peak_open_ticks: int = 0
@@ -136,9 +141,9 @@ class SlotTimers:
             self.next_request_at = max(self.next_request_at, self._last_request_at + queue_s)
         is_time = now >= self.next_request_at
         if is_time:
-            self._last_request_at = now
+            self._first_request_at, self._last_request_at = min(self._first_request_at, now), now
             self._requested_at = now if self._requested_at is None else self._requested_at
-            self.next_request_at = now + self._request_interval_s
+            self.next_request_at = now + self._request_interval_s(now)
             self._result_backoff = min(2 * self._result_backoff, MAX_BACKOFF_MULTIPLIER)
             self._condition_backoff *= 2
         self.wake_at = min(self.wake_at, self.next_request_at)
@@ -215,8 +220,7 @@ class SlotTimers:
             queue_s, MAX_TICK_QUEUE_SHARE * self.length_s, MAX_BACKOFF_MULTIPLIER * self.pace.solicit_s
         )
 
-    @property
-    def _request_interval_s(self) -> float:
+    def _request_interval_s(self, now: float) -> float:
         """The interval until the next request.
 
         A condition that may take days is polled less often. The interval also grows with response latency, because
@@ -228,6 +232,8 @@ class SlotTimers:
             usual_s = min(usual_s, first_s * self._condition_backoff)
         else:
             usual_s = first_s * (self._result_backoff if self.for_results else 1)
+            if now - self._first_request_at < START_BLOCKS * self.pace.block_s:
+                usual_s = min(usual_s, max(first_s, self.pace.block_s / START_REQUESTS_PER_BLOCK))
         busy_s = max(2 * self._response_latency_s, self.pace.load.min_retry_interval_s)
         if self.terms.phase.is_stream:
             # The resend must still come within the tick's window.

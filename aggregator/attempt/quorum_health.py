@@ -1,4 +1,4 @@
-"""Decides whether an open phase attempt can still reach its quorum, for the console. Performs no I/O.
+"""Decides whether an open phase attempt can still reach its quorum. Performs no I/O.
 
 A condition can be polled for days, so only each operator's latest response counts. `stream_monitor` covers streams.
 """
@@ -58,3 +58,14 @@ def is_quorum_failing(session: PhaseSession, answers: ResponseTimes, opened_at: 
         else [set(tally.counted_signers)]
     )
     return not any(collector.is_quorum(terms.table.weight_of(camp | undecided)) for camp in camps)
+
+
+def is_blocked_by_watermarks(session: PhaseSession, answers: ResponseTimes) -> bool:
+    """Return True if so many journals do not cover the attempt that no quorum could sign once its condition holds."""
+    table, collector = session.terms.table, session.latest_collector
+    unable = {
+        operator
+        for operator, (response, _) in answers.latest.items()
+        if response.said is ResponseKind.REFUSED and response.about == Reason.BELOW_WATERMARK.code
+    }
+    return collector is not None and not collector.is_quorum(table.weight_of(table.members - unable))

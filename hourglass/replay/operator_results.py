@@ -17,7 +17,7 @@ from agent.proposal_conflicts import ProposalConflict
 from agent.releases.port import ReleaseId
 from agent.series_checks import build_tick_scope
 from agent.signer.port import SigningHistory
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.stream_values import StreamCount
 from agent.verification.pipeline import ExecutionOrigin, Message
 from hourglass.bls.curve import Backend
@@ -256,6 +256,9 @@ class ReplayIO:
         """Capture the result, and return an attestation with an empty signature."""
         self.result = unsigned.result
         return unsigned.with_signature(self.me.operator, b"")
+
+    async def defer(self, deferral: Deferral) -> None:
+        """Do nothing, because a replay has no journal."""
 
     def record_stream_count(self, series: ObservationSlot, count: StreamCount) -> None:
         """Do nothing, because a replay takes observations from the recording."""

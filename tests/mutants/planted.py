@@ -125,8 +125,8 @@ MUTANTS = (
         "the watermark is ignored",
         "a journal restored from an old backup is trusted for slots that it may have lost",
         SIGNER,
-        "        if unsigned.began < self.journal.watermark:",
-        "        if unsigned.began < 0:",
+        "        if began < self.journal.watermark:",
+        "        if began < 0:",
         test="tests/unit/agent/test_journal_watermark.py::test_a_new_journal_vouches_from_its_first_start_on",
     ),
     Mutant(

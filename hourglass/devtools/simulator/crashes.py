@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
 
-from agent.journal.port import JournalEntry
+from agent.journal.port import Deferrals, DeferralScope, JournalEntry
 from hourglass.bus.permissions import Access
 from hourglass.bus.port import Listeners, MetadataProvider, StreamSpec, SubjectFilter
 from hourglass.certificate.slots import ObservationSlot, Slot
@@ -254,6 +254,20 @@ class CrashableJournal:
     def set_watermarks(self) -> Mapping[OperatorSetId, ChainTime]:
         """The operator sets' watermarks in the journal on disk."""
         return self.disk.journal.set_watermarks
+
+    def deferred_until(self, scope: DeferralScope) -> ChainTime:
+        """Return the time before which nothing new is signed in the scope, or 0."""
+        return self.disk.journal.deferred_until(scope)
+
+    def read_deferrals(self) -> Deferrals:
+        """Return all deferrals, for an export."""
+        return self.disk.journal.read_deferrals()
+
+    def record_deferral(self, scope: DeferralScope, until: ChainTime) -> None:
+        """Durably record the deferral unless the scope already has one."""
+        self._before_write()
+        self.disk.journal.record_deferral(scope, until)
+        self._after_write()
 
     def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
         """Record the operator sets that the journal protects. Raises SignerError after a crash."""

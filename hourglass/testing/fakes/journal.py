@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 
 from agent.journal.operator_sets import plan_set_watermarks
-from agent.journal.port import RETAINED_TICKS, JournalEntry, PrunedAttempt
+from agent.journal.port import RETAINED_TICKS, Deferrals, DeferralScope, JournalEntry, PrunedAttempt
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.workflow.identifiers import ChainTime, Digest, OperatorSetId, Round, Tick
 from messages.types import Attestation, Observation
@@ -22,6 +22,7 @@ class MemoryJournal:
     _past: frozenset[PrunedAttempt] = frozenset()
     _latest_ticks: dict[PrunedAttempt, Tick] = field(default_factory=dict)
     set_watermarks: dict[OperatorSetId, ChainTime] = field(default_factory=dict)
+    _deferrals: dict[DeferralScope, ChainTime] = field(default_factory=dict)
 
     def copy(self) -> "MemoryJournal":
         """Return an independent snapshot of the journal, to simulate a backup."""
@@ -34,6 +35,7 @@ class MemoryJournal:
             self._past,
             dict(self._latest_ticks),
             dict(self.set_watermarks),
+            dict(self._deferrals),
         )
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:
@@ -90,6 +92,18 @@ class MemoryJournal:
         self.last_heartbeat = ChainTime(max(self.last_heartbeat or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
 
+    def deferred_until(self, scope: DeferralScope) -> ChainTime:
+        """Return the time before which nothing new is signed in the scope, or 0."""
+        return self._deferrals.get(scope, ChainTime(0))
+
+    def read_deferrals(self) -> Deferrals:
+        """Return all deferrals, for an export."""
+        return dict(self._deferrals)
+
+    def record_deferral(self, scope: DeferralScope, until: ChainTime) -> None:
+        """Record the deferral unless the scope already has one."""
+        self._deferrals.setdefault(scope, until)
+
     def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
         """Replace the operator sets that the journal protects. A set that is new to it gets the watermark `since`."""
         entries = (entry for rounds in self._attestations.values() for entry in rounds.values())
@@ -108,12 +122,14 @@ class MemoryJournal:
         watermark: ChainTime,
         past: Iterable[PrunedAttempt] = (),
         operator_sets: Collection[OperatorSetId] = (),
+        deferrals: Deferrals | None = None,
     ) -> None:
         """Import another journal's records. Existing entries take precedence."""
         for entry in entries:
             self.record_attestation(entry.digest, entry.attestation)
         for observation in observations:
             self.record_observation(observation)
+        self._deferrals = {**(deferrals or {}), **self._deferrals}
         self._past = self._past.union(past)
         self.set_watermarks = dict.fromkeys(operator_sets, ChainTime(0)) or self.set_watermarks
         self.record_heartbeat_time(alive, watermark)

@@ -9,6 +9,7 @@ from duty_driver import ME, WAITS, Operator
 
 from agent.checks import ChainSnapshot, Rejection
 from agent.condition import ConditionMet
+from agent.read_point import ReadBlock
 from agent.signer.port import SigningHistory
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
@@ -87,7 +88,7 @@ def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_redu
 
 
 def test_a_conditional_phase_is_worked_for_what_its_condition_waited_for() -> None:
-    found, met = evidence(PhaseType.CONDITIONAL), ConditionMet(held_since=object())  # type: ignore[arg-type]
+    found, met = evidence(PhaseType.CONDITIONAL), ConditionMet(held_since=ReadBlock(7, samples.STARTED_AT))
     operator = Operator(found, evaluate_condition=met)
     operator.hears(REQUEST)
     assert operator.steps[2:4] == [

@@ -1,0 +1,32 @@
+"""Plans the deferrals that let an operator sign after a long wait, even if it restarts meanwhile."""
+
+from agent.checks import ChainSnapshot
+from agent.signer.unsigned import Deferral
+from agent.signing_times import is_dated_by_chain
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.workflow.identifiers import ChainTime, Tick
+
+LONG_WAIT_S = 120
+"""The wait from which surviving a restart matters more than a journal write and the blocks that speculation saves."""
+SPECULATION_PAUSE_S = 30 * 86_400
+"""The time from an execution's start for which a long wait ends speculation. The journal keeps entries as long."""
+
+
+def plan_speculation_deferral(
+    slot: ObservationSlot, snapshot: ChainSnapshot, not_before: int
+) -> Deferral | None:
+    """Return the deferral that ends speculation, if the execution has waited long or is known to."""
+    view, since = snapshot.view, snapshot.speculation_since
+    if since is None or max(view.as_of, not_before) < since + LONG_WAIT_S:
+        return None
+    until = ChainTime(since + SPECULATION_PAUSE_S)
+    return Deferral(slot.at_tick(Tick(0)), view.operator_set, since, until, is_speculation=True)
+
+
+def plan_result_deferral(slot: ObservationSlot, snapshot: ChainSnapshot, not_before: int) -> Deferral | None:
+    """Return the deferral for an unmet condition, or None if a restart so far cannot cost the attempt its result."""
+    view = snapshot.view
+    if not_before > view.deadline or is_dated_by_chain(snapshot.phase):
+        return None
+    until = ChainTime(not_before if not_before >= view.started_at + LONG_WAIT_S else 0)
+    return Deferral(slot, view.operator_set, view.started_at, until, is_speculation=False)
