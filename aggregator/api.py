@@ -5,6 +5,7 @@ In addition to the routes that every node serves (`hourglass.monitoring.status_s
     GET  /executions/{id}            the phase attempts of an execution that this node has processed
     POST /executions/{id}/approvals  submit an approval for a waiting phase: {"phase": 2, "approval": "0x…"}
     GET  /streams/{workflow}/…       a stream's values and proofs: `aggregator/stream_routes.py`
+    GET  /tables/{avs}/…             a copy of an operator table: `aggregator/table_routes.py`
     GET  /evidence                   equivocation evidence, in the format that `hourglass evidence` reads
     GET  /console/                   the web console: `aggregator/console/routes.py`
 
@@ -23,6 +24,8 @@ from aggregator.approvals import Approvals
 from aggregator.console.routes import Console
 from aggregator.stream_readers import StreamReaders
 from aggregator.stream_routes import StreamRoutes
+from aggregator.table_routes import TableRoutes
+from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
 from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import MetricsExporter
@@ -57,6 +60,7 @@ async def serve_status(
     console: Console | None,
     extension_routes: Sequence[web.RouteDef] = (),
     streams: StreamReaders | None = None,
+    tables: TableRoutes | None = None,
 ) -> AsyncIterator[int | None]:
     """Serve the status API for the duration of the context, and yield its port (None if the API is off)."""
 
@@ -102,6 +106,8 @@ async def serve_status(
             web.get(path, guard_stream(handler), allow_head=False)
             for path, handler in StreamRoutes(streams).handlers()
         ]
+        if tables is not None:
+            routes.append(web.get(TABLE_ROUTE, tables.handler(streams.take_turn), allow_head=False))
     async with serve_status_api(
         node, exposition, config, routes + (console.routes if console else []), guarded
     ) as port:

@@ -43,6 +43,7 @@ from aggregator.stream_history import RETENTION_S
 from aggregator.stream_readers import StreamReaders
 from aggregator.stream_tables import StreamTables
 from aggregator.streams import SequenceNumberReader, Streams
+from aggregator.table_routes import TableRoutes
 from aggregator.tracing import AggregatorSpans
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
@@ -100,6 +101,8 @@ class Contracts:
     """
     table_checks: Mapping[ChainId, TableCheck] = field(default_factory=dict)
     """For each chain, starting with the source chain, a function that checks a stream's operator table."""
+    tables: TableRoutes | None = None
+    """Serves copies of operator tables. If None, the API has no such route."""
 
 
 async def run(
@@ -154,8 +157,10 @@ async def run(
         public = config.public_streams
         readers = StreamReaders(node.streams, RETENTION_S if public is None else public.retention_s)
         async with (
-            serve_status(report, approvals, exposition, config.api, console, routes, readers) as port,
-            serve_public_streams(readers, public) as node.streams_port,
+            serve_status(
+                report, approvals, exposition, config.api, console, routes, readers, contracts.tables
+            ) as port,
+            serve_public_streams(readers, public, contracts.tables) as node.streams_port,
             send_alerts(config.alerts, exposition, alert_labels, report.alert_cause),
             asyncio.TaskGroup() as group,
         ):

@@ -1,4 +1,4 @@
-"""Serves streams to anyone, on a port that has no other routes.
+"""Serves streams and their operator tables to anyone, on a port that has no other routes.
 
 The port has its own connection limit, so readers cannot displace health probes, Prometheus or the console.
 """
@@ -12,6 +12,8 @@ from aiohttp import web
 from aggregator.config import PublicStreamsConfig
 from aggregator.stream_readers import StreamReaders
 from aggregator.stream_routes import StreamRoutes
+from aggregator.table_routes import TableRoutes
+from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
 from hourglass.errors import ConfigError
 from hourglass.monitoring.status_server import MAX_CONNECTIONS, Listener, RequestHandler, serve_application
 from hourglass.reasons import Reason
@@ -30,7 +32,7 @@ PREFLIGHT = {
 
 @asynccontextmanager
 async def serve_public_streams(
-    readers: StreamReaders, config: PublicStreamsConfig | None
+    readers: StreamReaders, config: PublicStreamsConfig | None, tables: TableRoutes | None = None
 ) -> AsyncIterator[int | None]:
     """Serve the stream routes for the duration of the context, and yield the port, or None without `config`.
 
@@ -49,7 +51,7 @@ async def serve_public_streams(
 
     async def not_found(_: web.Request) -> web.Response:
         await readers.take_turn()
-        return web.json_response({"error": "This port serves only GET /streams/…"}, status=404)
+        return web.json_response({"error": "This port serves only GET /streams/… and /tables/…"}, status=404)
 
     @web.middleware
     async def refuse_others(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
@@ -63,6 +65,8 @@ async def serve_public_streams(
     application = web.Application(middlewares=[refuse_others])
     for path, handler in routes.handlers():
         application.add_routes([web.get(path, handler, allow_head=False), web.options(path, preflight)])
+    if tables is not None:
+        application.router.add_get(TABLE_ROUTE, tables.handler(readers.take_turn), allow_head=False)
     application.on_response_prepare.append(_prepare_response)
     listener = Listener(
         "public_streams",

@@ -40,7 +40,7 @@ class SetMembership:
             try:
                 state = await operator_set_state(chain, operator_set)
                 if state.table is None and state.reference_timestamp is not None and not state.is_disabled:
-                    # Read the table again to surface the error: the endpoint may lack the state needed to rebuild it.
+                    # Read the table again to surface the error: it may be empty, or the verifier may not list it.
                     table = await chain.operator_table(operator_set, state.reference_timestamp)
                     state = replace(state, table=table)
             except ChainError as error:

@@ -16,7 +16,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
 from hourglass.chain.operator_keys import OperatorKeys
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.operations.pay.claims import collect, decline_unprofitable, find_unclaimed
@@ -189,12 +189,13 @@ class Leaving:
 
     async def _await_tables(self) -> AsyncIterator[Wait]:
         for key in self.sets:
-            state, name = await operator_set_state(self.source, key), f"operator set {key.number}"
-            if state.table is None and any(state.total_weights):
-                yield Wait(
-                    "table", f"The table of {name} could not be rebuilt: `hourglass doctor agent` says why."
-                )
-            elif state.table is not None and self.operator in state.table.members:
+            name = f"operator set {key.number}"
+            try:
+                table = await require_table(self.source, await operator_set_state(self.source, key))
+            except ChainError as error:
+                yield Wait("table", f"The table of {name} could not be read: {error}")
+                continue
+            if table is not None and self.operator in table.members:
                 yield Wait(
                     "table", f"New phases of {name} count the operator's stake until EigenLayer's next table."
                 )

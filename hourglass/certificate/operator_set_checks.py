@@ -296,7 +296,7 @@ def _check_stake_distribution(phase: PhaseDefinition, state: OperatorSetState) -
         yield Finding(
             Severity.WARNING,
             "operators_unknown",
-            "The verifier does not reveal the table's members, so the number of operators needed is unknown.",
+            "The table's members could not be read, so the number of operators needed is unknown.",
         )
         return
     weights = [operator.weights for operator in state.table.operators]

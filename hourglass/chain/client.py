@@ -45,6 +45,8 @@ class EvmChain:
     machine: Contract
     eigenlayer: "EigenLayerTables | None" = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
+    aggregator_urls: tuple[str, ...] = ()
+    """Aggregators that may supply an operator table whose reference block the endpoint has pruned."""
     head_notifier: HeadNotifier = field(default_factory=HeadNotifier, init=False)
     """Notifies watchers of new blocks."""
     max_lag: LagLimit = field(default_factory=LagLimit, init=False)
@@ -70,12 +72,13 @@ class EvmChain:
         self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.read_storage_slot
         self.storage_root = calls.storage_root
 
-        state = StateReader(calls, self.eigenlayer)
+        state = StateReader(calls, self.eigenlayer, self.aggregator_urls)
         self.workflow, self.latest_workflow = state.workflow, state.latest_workflow
         self.hash_only_phases, self.aggregators = state.hash_only_phases, state.aggregators
         self.execution, self.phase = state.execution, state.phase
         self.simulate_phases_after_results = state.simulate_phases_after_results
         self.operator_table, self.stored_non_signers = state.operator_table, state.stored_non_signers
+        self.cached_table = state.cached_table
 
         events = self._event_reader = EventReader(calls)
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
@@ -103,7 +106,11 @@ class EvmChain:
     @classmethod
     @asynccontextmanager
     async def connect(
-        cls, config: ChainConfig, monotonic: bool = False, votes_on_head: bool = False
+        cls,
+        config: ChainConfig,
+        monotonic: bool = False,
+        votes_on_head: bool = False,
+        aggregator_urls: tuple[str, ...] = (),
     ) -> AsyncIterator["EvmChain"]:
         """Connect to the chain, and verify the chain ID and the state machine contract.
 
@@ -113,6 +120,7 @@ class EvmChain:
                 nodes choose the block of each read and handle retries themselves.
             votes_on_head: Require an endpoint quorum for the head block. Agents use this so that no single endpoint
                 determines the chain's time.
+            aggregator_urls: Untrusted sources of operator tables, for an endpoint without old state.
 
         Raises:
             ChainError: With reason CHAIN_UNREACHABLE, WRONG_CHAIN or CONTRACT_MISSING.
@@ -130,7 +138,7 @@ class EvmChain:
                 tables = await configured_table_reader(
                     config.eigenlayer, calls, config.request_timeout_s, stack
                 )
-            chain = cls(rpc, calls.chain_id, address, machine, tables)
+            chain = cls(rpc, calls.chain_id, address, machine, tables, aggregator_urls)
             chain.head_notifier, chain.max_lag = create_head_notifier(config), config.max_lag
             stack.push_async_callback(chain.head_notifier.close)
             yield chain

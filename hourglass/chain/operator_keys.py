@@ -6,7 +6,7 @@ for the next operator table.
 """
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
@@ -25,7 +25,7 @@ from hourglass.chain.port import Block
 from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS
 from hourglass.common.keccak import keccak
-from hourglass.errors import ChainError, ConfigError
+from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
@@ -150,8 +150,7 @@ class OperatorKeys:
         registrar = await self._read_one(self.manager, "getAVSRegistrar", self.operator_set.avs)
         socket = ""
         if registrar != ZERO_ADDRESS:
-            with suppress(ChainError):
-                (socket,) = await self.chain.view(REGISTRAR, registrar, "getOperatorSocket", self.operator)
+            socket = await self.chain.view_or_none(REGISTRAR, registrar, "getOperatorSocket", self.operator)
         return encode(("string",), (socket,)) if socket else b""
 
 

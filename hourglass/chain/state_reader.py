@@ -45,6 +45,7 @@ class StateReader:
     calls: ContractCalls
     eigenlayer: "EigenLayerTables | None" = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
+    aggregator_urls: tuple[str, ...] = ()
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict, init=False)
     _workflow_reads: CoalescedReads[WorkflowId, RegisteredWorkflow | None] = field(
         default_factory=CoalescedReads, init=False
@@ -160,10 +161,16 @@ class StateReader:
     ) -> "AnyTable":
         """Return an operator table, rebuilt and verified against its certificate verifier. Tables are cached."""
         table_id = (operator_set, reference_timestamp)
-        for known in self._tables.values():
-            if table_id in known:
-                return known[table_id]
-        return await self._table_reads.read(table_id, partial(self._read_and_cache_table, table_id))
+        return self.cached_table(*table_id) or await self._table_reads.read(
+            table_id, partial(self._read_and_cache_table, table_id)
+        )
+
+    def cached_table(
+        self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
+    ) -> "AnyTable | None":
+        """Return an operator table if it is in memory."""
+        table_id = (operator_set, reference_timestamp)
+        return next((known[table_id] for known in self._tables.values() if table_id in known), None)
 
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
@@ -215,6 +222,7 @@ class StateReader:
         self, verifier: Address, is_ecdsa: bool, table_id: TableId
     ) -> "AnyTable":
         from hourglass.chain.tables.bn254 import read_table
+        from hourglass.chain.tables.copies import TableCopies
         from hourglass.chain.tables.ecdsa import read_ecdsa_table
         from hourglass.chain.tables.roots import root_is_disabled
 
@@ -230,5 +238,6 @@ class StateReader:
                     )
             return await read_ecdsa_table(call_verifier, *table_id, holder_of)
         if self.eigenlayer is not None:
-            return await self.eigenlayer.read(call_verifier, self.calls.call, *table_id)
+            copies = TableCopies(self.calls.rpc.url, self.aggregator_urls)
+            return await self.eigenlayer.read(call_verifier, self.calls.call, *table_id, copies)
         return await read_table(call_verifier, *table_id)

@@ -211,10 +211,14 @@ class Client(ReleaseMethods, ServiceMethods):
         async with AsyncExitStack() as stack:
             if self._network is None:
                 chain, requests = await open_web3_chain(
-                    stack, self._rpc, self._state_machine, self._request_timeout_s
+                    stack,
+                    self._rpc,
+                    self._state_machine,
+                    self._request_timeout_s,
+                    tuple(self._sources.aggregators),
                 )
             else:
-                connecting = EvmChain.connect(self._network.chain, monotonic=True)
+                connecting = self._network.connect(monotonic=True)
                 chain, requests = await stack.enter_async_context(connecting), None
             account = resolve_account(self._account, requests)
             sender = None if account is None else self._create_sender(chain, account)

@@ -20,21 +20,27 @@ if TYPE_CHECKING:
 
 
 async def open_web3_chain(
-    stack: AsyncExitStack, rpc: "str | AsyncWeb3[Any]", state_machine: Address, timeout_s: float
+    stack: AsyncExitStack,
+    rpc: "str | AsyncWeb3[Any]",
+    state_machine: Address,
+    timeout_s: float,
+    aggregator_urls: tuple[str, ...],
 ) -> "tuple[EvmChain, Web3Requests]":
     """Open a connection that `stack` closes. Raises ChainError, or ConfigError if web3.py is not installed."""
     require_web3("The client")
     from hourglass.chain.endpoints.web3_provider import open_web3, subscribe_new_heads
 
     requests = await stack.enter_async_context(open_web3(rpc, timeout_s))
-    chain = await _connect_chain(MonotonicReads(requests), state_machine)
+    chain = await _connect_chain(MonotonicReads(requests), state_machine, aggregator_urls)
     if isinstance(rpc, str) and not is_http(rpc):
         chain.head_notifier = HeadNotifier([partial(subscribe_new_heads, rpc, timeout_s)])
         stack.push_async_callback(chain.head_notifier.close)
     return chain, requests
 
 
-async def _connect_chain(requests: RpcConnection, state_machine: Address) -> EvmChain:
+async def _connect_chain(
+    requests: RpcConnection, state_machine: Address, aggregator_urls: tuple[str, ...]
+) -> EvmChain:
     """Connect to the state machine on the endpoint's chain. Raises ChainError(CONTRACT_MISSING) if it is absent."""
     try:
         chain_id = ChainId(int(await requests.request("eth_chainId"), 16))
@@ -42,7 +48,13 @@ async def _connect_chain(requests: RpcConnection, state_machine: Address) -> Evm
         raise ChainError(
             Reason.ENDPOINT_REFUSED, f"{mask_url(requests.url)} did not return a valid chain ID."
         ) from error
-    chain = EvmChain(requests, chain_id, state_machine, load_contract("WorkflowStateMachine"))
+    chain = EvmChain(
+        requests,
+        chain_id,
+        state_machine,
+        load_contract("WorkflowStateMachine"),
+        aggregator_urls=aggregator_urls,
+    )
     if not await chain.start_block():
         detail = f"{state_machine} on chain {chain_id} is not initialized: use the address of the proxy."
         raise ChainError(Reason.CONTRACT_MISSING, detail)

@@ -1,5 +1,6 @@
 """The settings model of the network file, which commands and the client read."""
 
+from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, ClassVar
 from urllib.parse import urlsplit
 
@@ -30,7 +31,9 @@ class NetworkConfig(StrictModel):
     judge: ChecksummedAddress | None = None
     """Address of the `EquivocationJudge`, to which evidence is submitted."""
     aggregators: tuple[str, ...] = ()
-    """URLs of the aggregators' status APIs, which report operators' responses, including refusals."""
+    """URLs of the aggregators' status APIs, which report operators' responses, including refusals. They also
+    supply the operator tables that an endpoint without old state cannot rebuild.
+    """
     token_file: FilePath | None = None
     """A file that contains the access token for the aggregators' consoles."""
     bus: BusConfig | None = None
@@ -52,6 +55,12 @@ class NetworkConfig(StrictModel):
     def _validate_destination_chains(self) -> "NetworkConfig":
         check_destination_chains(self.chain, self.chains)
         return self
+
+    def connect(self, monotonic: bool = False) -> "AbstractAsyncContextManager[EvmChain]":
+        """Connect to the source chain as `EvmChain.connect` does, with the aggregators as sources of tables."""
+        from hourglass.chain.client import EvmChain
+
+        return EvmChain.connect(self.chain, monotonic=monotonic, aggregator_urls=self.aggregators)
 
     def for_destination(self, config: OtherChainConfig) -> "NetworkConfig":
         """Return these settings with a destination chain in place of the source chain."""

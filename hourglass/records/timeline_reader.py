@@ -55,7 +55,8 @@ async def _read_bus_entries(sources: Sources, execution_id: ExecutionId) -> list
     try:
         messages = read_execution_messages(sources.bus, execution_id)
         return [message_to_entry(message, at, sources.names) async for message, at in messages]
-    except BusError:
+    except BusError as error:
+        sources.report_bus_error(error)
         return []
 
 

@@ -64,6 +64,11 @@ def fetch(
     return result.result()
 
 
+async def fetch_on_loop(request: Request, connect_s: float, most_s: float) -> bytes:
+    """Send the request on the running event loop, so that it can be cancelled. Raises the same errors as `fetch`."""
+    return await _fetch(request, connect_s, most_s, most_s, any_status=False)
+
+
 async def _fetch(request: Request, connect_s: float, read_s: float, most_s: float, any_status: bool) -> bytes:
     import aiohttp
 

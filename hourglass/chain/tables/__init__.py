@@ -2,5 +2,5 @@
 
 EigenLayer's certificate verifiers store only the Merkle root of a BN254 table. The full table is therefore rebuilt from
 the staking contracts, as they were at the table's reference block. The rebuilt table is accepted only if its root
-matches.
+matches. Without that block's state, the latest state and untrusted copies are checked against the same root.
 """

@@ -8,7 +8,12 @@ from hourglass.chain.config import ConnectionConfig, EigenLayerConfig
 from hourglass.chain.endpoints.advice import ErrorAdviceRpc
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection
-from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, EigenLayerTables, open_table_reader
+from hourglass.chain.tables.eigenlayer import (
+    CORE_CONTRACTS,
+    EigenLayerTables,
+    MissingStateError,
+    open_table_reader,
+)
 from hourglass.chain.tables.roots import read_root_validity
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, ConfigError, RevertedError
@@ -24,7 +29,6 @@ SETTING_ADVICE = (
     "Set `chain.eigenlayer.rpc_url` to an archive endpoint of Ethereum, or of Sepolia for a test network. "
     "For a private deployment of EigenLayer, set `key_registrar` and `cross_chain_registry` in `chain.eigenlayer`."
 )
-ARCHIVE_ADVICE = "Set `chain.eigenlayer.rpc_url` to an archive endpoint of the chain that holds the stake."
 
 
 async def is_eigenlayer_verifier(calls: ContractCalls, verifier: Address) -> bool:
@@ -123,7 +127,7 @@ async def _call_core_contract(
 ) -> bytes:
     """Call an EigenLayer core contract.
 
-    Raises ChainError(TABLE_UNAVAILABLE) if the endpoint lacks the block's state.
+    Raises MissingStateError if the endpoint lacks the block's state.
     """
     try:
         return await core.call(to, data, block)
@@ -136,6 +140,4 @@ async def _call_core_contract(
             f"The table is rebuilt from the state of block {block}, which the endpoint did not return. Only an "
             f"archive node keeps the state of old blocks. The response of {cause.detail}"
         )
-        error = ChainError(Reason.TABLE_UNAVAILABLE, detail)
-        error.advice = ARCHIVE_ADVICE
-        raise error from cause
+        raise MissingStateError(Reason.TABLE_UNAVAILABLE, detail) from cause

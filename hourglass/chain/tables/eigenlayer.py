@@ -9,11 +9,16 @@
 
 A member without a key therefore shifts all later indices. Everything is read at one block, so later changes to stake,
 keys or membership have no effect.
+
+If the endpoint has pruned that block, the latest state is tried, and then each copy (`copies.py`). The root commits to
+the order, the G1 keys and the weights. A pairing ties each G2 key to its G1 key. Addresses always come from the key
+registrar, which never forgets or reassigns a key's operator.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 from hourglass.bls.curve import G1Point, G2Point
@@ -23,6 +28,7 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.tables.bn254 import CallVerifier, Verifier, check_table
+from hourglass.chain.tables.copies import LoadCopy, TableCopies, decode_copy
 from hourglass.errors import ChainError, ConfigError, PointError, RevertedError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import (
@@ -36,6 +42,7 @@ from hourglass.workflow.identifiers import (
 
 CallAtBlock = Callable[[Address, bytes, BlockNumber | None], Awaitable[bytes]]
 """A function that calls a contract at a given block, or at the latest block if None, and returns the return data."""
+MemberWeights = list[tuple[Address, tuple[StakeWeight, ...]]]
 
 GENERATOR_REFERENCE_TIMESTAMP = 1
 """The reference timestamp that marks EigenLayer's own bootstrap table (the "generator"). That table belongs to no AVS.
@@ -47,6 +54,14 @@ RETRY_TIMEOUT_S = 30.0
 """Seconds for which a failed lookup of one operator's key is retried. Each lookup is retried separately. Restarting the
 whole table after each failure might never finish at a rate-limited endpoint.
 """
+ARCHIVE_ADVICE = (
+    "Set `chain.eigenlayer.rpc_url` to an archive endpoint of the chain that holds the stake. For a command or the "
+    "client, it is enough to list a running aggregator in `aggregators`."
+)
+
+
+class MissingStateError(ChainError):
+    """The endpoint did not return the state of a table's reference block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +109,7 @@ class EigenLayerTables:
         ask_updater: CallAtBlock,
         operator_set: OperatorSetId,
         timestamp: ReferenceTimestamp,
+        copies: TableCopies,
     ) -> OperatorTable:
         """Rebuild an operator table and check it against the verifier's root.
 
@@ -112,19 +128,67 @@ class EigenLayerTables:
         block = await _reference_block(
             _ViewCaller(ask_updater, self.verifier, updater, None), timestamp, where
         )
-        operators = await self._read_operators(operator_set, block)
-        if not operators and info[1] == 0:
-            detail = f"{where}, block {block}: no operator had both stake and a key."
-            raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
+        where = f"{where}, block {block}"
+        if info[1] == 0:
+            raise ChainError(Reason.TABLE_UNAVAILABLE, f"{where}: no operator had both stake and a key.")
+        wanted = _Commitment(operator_set, timestamp, staleness, info, where)
         try:
-            table = OperatorTable(operator_set, timestamp, staleness, operators)
-        except ValueError as error:
-            raise ChainError(Reason.TABLE_MISMATCH, f"{where}, block {block}: {error}.") from error
-        check_table(table, info)
+            table = wanted.verify(
+                await self._read_operators(operator_set, block, await self._read_weights(operator_set, block))
+            )
+        except MissingStateError as cause:
+            table = await self._read_without_archive(wanted, copies, cause)
+        await asyncio.to_thread(copies.save, table)
         return table
 
-    async def operator_for_key(self, operator_set: OperatorSetId, key: Address) -> Address:
-        """Return the operator that registered this secp256k1 key. Raises ChainError(TABLE_MISMATCH) if there is none.
+    async def _read_without_archive(
+        self, wanted: "_Commitment", copies: TableCopies, cause: ChainError
+    ) -> OperatorTable:
+        """Return the first candidate that matches the root. Raises ChainError with the outcome of each candidate."""
+        candidates = [("the latest state", partial(self._rebuild_at_head, wanted))] + [
+            (name, partial(self._verify_copy, wanted, load))
+            for name, load in copies.sources(wanted.operator_set, wanted.timestamp)
+        ]
+        outcomes = []
+        for name, read in candidates:
+            try:
+                return await read()
+            except ChainError as error:
+                if error.reason not in (Reason.TABLE_MISMATCH, Reason.TABLE_UNAVAILABLE):
+                    raise
+                outcomes.append(
+                    f"{name} ({'another table' if error.reason is Reason.TABLE_MISMATCH else error.detail})"
+                )
+            except (OSError, ValueError) as error:
+                outcomes.append(f"{name} ({error})")
+        failure = ChainError(
+            Reason.TABLE_UNAVAILABLE, f"{cause.detail.rstrip('.')}. Also tried: {', '.join(outcomes)}."
+        )
+        failure.advice = ARCHIVE_ADVICE
+        raise failure from cause
+
+    async def _rebuild_at_head(self, wanted: "_Commitment") -> OperatorTable:
+        members = await self._read_weights(wanted.operator_set, None)
+        _, count, _, totals = wanted.info
+        # Stake has usually changed since the reference block. Noticing that here saves one request per member.
+        sums = tuple(map(sum, zip(*(row for _, row in members), strict=True)))
+        if len(members) <= count and sums != tuple(totals):
+            raise ChainError(Reason.TABLE_MISMATCH, f"{wanted.where}: the total stake has changed.")
+        return wanted.verify(await self._read_operators(wanted.operator_set, None, members))
+
+    async def _verify_copy(self, wanted: "_Commitment", load: LoadCopy) -> OperatorTable:
+        # Verify before looking up the addresses, so that a false copy costs no RPC request.
+        table = wanted.verify(decode_copy(await load(), wanted.info[1]))
+
+        async def with_address(row: Operator) -> Operator:
+            return replace(
+                row, address=await self.operator_for_key(wanted.operator_set, row.pubkey_g1.to_bytes())
+            )
+
+        return replace(table, operators=tuple(await gather_or_cancel(map(with_address, table.operators))))
+
+    async def operator_for_key(self, operator_set: OperatorSetId, key: bytes) -> Address:
+        """Return the operator that registered a G1 key or an ECDSA key's address. Raises ChainError(TABLE_MISMATCH).
 
         Keys never change owner, so the lookup uses the latest block.
         """
@@ -134,24 +198,31 @@ class EigenLayerTables:
             registrar, "getOperatorFromSigningKey", operator_set, bytes(key)
         )
         if not any(operator):
-            raise ChainError(Reason.TABLE_MISMATCH, f"{operator_set}: the key {key} is not registered.")
+            raise ChainError(
+                Reason.TABLE_MISMATCH, f"{operator_set}: the key 0x{key.hex()} is not registered."
+            )
         return operator
 
-    async def _read_operators(self, operator_set: OperatorSetId, block: BlockNumber) -> tuple[Operator, ...]:
+    async def _read_weights(self, operator_set: OperatorSetId, block: BlockNumber | None) -> MemberWeights:
         registry = _ViewCaller(self.call_core, self.core, self.contracts.cross_chain_registry, block)
         calculator = await registry.read_one("getOperatorTableCalculator", operator_set)
         if not any(calculator):
-            detail = f"{operator_set} has no table calculator at block {block}, so EigenLayer transports no tables."
+            at = "the latest block" if block is None else f"block {block}"
+            detail = f"{operator_set} has no table calculator at {at}, so EigenLayer transports no tables."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
         weights = _ViewCaller(self.call_core, self.core, calculator, block)
         members, rows = await weights.read_all("getOperatorSetWeights", operator_set)
         if len(members) != len(rows):
             detail = f"{calculator} lists {len(members)} members, but the weights of {len(rows)}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
+        return list(zip(members, rows, strict=True))
+
+    async def _read_operators(
+        self, operator_set: OperatorSetId, block: BlockNumber | None, members: MemberWeights
+    ) -> tuple[Operator, ...]:
         registrar = _ViewCaller(self.call_core, self.core, self.contracts.key_registrar, block)
         operators = await gather_or_cancel(
-            self._read_operator(registrar, operator_set, member, row)
-            for member, row in zip(members, rows, strict=True)
+            self._read_operator(registrar, operator_set, member, row) for member, row in members
         )
         return tuple(operator for operator in operators if operator is not None)
 
@@ -194,6 +265,27 @@ class EigenLayerTables:
                         raise
                 # Hold the semaphore while waiting, so that retries do not increase the load on the endpoint.
                 await asyncio.sleep(RETRY_DELAY_S)
+
+
+@dataclass(frozen=True, slots=True)
+class _Commitment:
+    """The verifier's record of one table."""
+
+    operator_set: OperatorSetId
+    timestamp: ReferenceTimestamp
+    staleness_s: int
+    info: Any
+    """EigenLayer's `BN254OperatorSetInfo`: the root, the operator count, the aggregate key and the total weights."""
+    where: str
+
+    def verify(self, operators: tuple[Operator, ...]) -> OperatorTable:
+        """Return the table with these rows. Raises ChainError(TABLE_MISMATCH) unless it matches the record."""
+        try:
+            table = OperatorTable(self.operator_set, self.timestamp, self.staleness_s, operators)
+        except ValueError as error:
+            raise ChainError(Reason.TABLE_MISMATCH, f"{self.where}: {error}.") from error
+        check_table(table, self.info)
+        return table
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,10 +23,13 @@ and slashing cause additional updates.
 """
 
 
-async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> "OperatorSetState":
+async def operator_set_state(
+    chain: "EvmChain", operator_set: OperatorSetId, *, with_members: bool = True
+) -> "OperatorSetState":
     """Return an operator set's latest table and its validity limits.
 
-    Raises ChainError, including on a table mismatch.
+    Raises ChainError, also if the table exists but cannot be read. Without `with_members`, the state has no `table`,
+    and needs only the latest block.
     """
     from hourglass.certificate.operator_set_checks import OperatorSetState
 
@@ -49,7 +52,7 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
         timestamp,
         staleness_s,
         totals,
-        await _table_or_none(chain, operator_set, timestamp),
+        await _read_members(chain, operator_set, timestamp, any(totals)) if with_members else None,
         keys_end,
         await root_is_disabled(chain, verifier, timestamp),
         TABLE_UPDATE_INTERVAL_S.get(chain.chain_id, 0),
@@ -60,7 +63,7 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
 async def require_table(chain: "EvmChain", state: "OperatorSetState") -> "AnyTable | None":
     """Return the table in `state`, or None if the set has no table with stake.
 
-    Raises ChainError with the cause and its remedy if the table exists but cannot be read.
+    Raises ChainError with the cause and its remedy if the table is disabled, or the verifier does not list it.
     """
     if state.table is not None or state.reference_timestamp is None or not any(state.total_weights):
         return state.table
@@ -92,7 +95,7 @@ async def read_earlier_tables(
         and _count_operators(fields, is_ecdsa=is_ecdsa)
     ]
     return {
-        timestamp: await _table_or_none(chain, operator_set, timestamp)
+        timestamp: await _read_earlier_table(chain, operator_set, timestamp)
         for timestamp in timestamps
         if oldest <= timestamp < newest and not await root_is_disabled(chain, verifier, timestamp)
     }
@@ -177,15 +180,29 @@ async def _latest_timestamp(chain: "EvmChain", verifier: Address, operator_set: 
     return int(newest)
 
 
-async def _table_or_none(
-    chain: "EvmChain", operator_set: OperatorSetId, timestamp: ReferenceTimestamp
+async def _read_members(
+    chain: "EvmChain", operator_set: OperatorSetId, timestamp: ReferenceTimestamp, has_stake: bool
 ) -> "AnyTable | None":
-    """Return the full operator table, or None if its entries are unavailable or its root is disabled."""
+    """Return the full table. Returns None only on the contracts' evidence: it is empty, disabled or not listed."""
     try:
         return await chain.operator_table(operator_set, timestamp)
     except RevertedError:
         return None
     except ChainError as error:
-        if error.reason not in (Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED):
+        if error.reason is Reason.TABLE_DISABLED or (
+            error.reason is Reason.TABLE_UNAVAILABLE and not has_stake
+        ):
+            return None
+        raise
+
+
+async def _read_earlier_table(
+    chain: "EvmChain", operator_set: OperatorSetId, timestamp: ReferenceTimestamp
+) -> "AnyTable | None":
+    """Return the full table, or None if it is unknown. The caller must report an unknown table."""
+    try:
+        return await _read_members(chain, operator_set, timestamp, has_stake=True)
+    except ChainError as error:
+        if error.reason is not Reason.TABLE_UNAVAILABLE:
             raise
         return None

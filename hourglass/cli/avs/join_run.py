@@ -22,7 +22,7 @@ from hourglass.certificate.key_registration import KeyRegistration, bn254_regist
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.opening import open_endpoints
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.chain.transactions.account import load_account
 from hourglass.cli.avs.operator_calls import send_with_consent
 from hourglass.cli.avs.operator_folder import Given, OperatorFolder
@@ -237,15 +237,11 @@ async def _await_tables(
     for key in sets:
         name = f"operator set {key.number}"
         try:
-            state = await operator_set_state(source, key)
+            table = await require_table(source, await operator_set_state(source, key))
         except ChainError as error:
             yield Wait("table", f"The table of {name} could not be read: {error}")
             continue
-        if state.table is None and any(state.total_weights):
-            yield Wait(
-                "table", f"The table of {name} could not be rebuilt: `hourglass doctor agent` says why."
-            )
-        elif state.table is None or operator not in state.table.members:
+        if table is None or operator not in table.members:
             text = f"The operator is not in the table of {name}. EigenLayer's next table includes its allocated stake."
             yield Wait("table", text)
 

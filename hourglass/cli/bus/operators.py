@@ -56,7 +56,7 @@ async def _read_latest_members(
 ) -> dict[TableId, frozenset[Address]]:
     members = {}
     for operator_set in sets:
-        state = await operator_set_state(chain, operator_set)
+        state = await operator_set_state(chain, operator_set, with_members=False)
         if state.reference_timestamp is None and not is_new_bus:
             detail = (
                 f"{operator_set} has no table, so its operators would lose access to the bus: wait for its first "

@@ -105,10 +105,9 @@ class Context:
 
     async def chain(self) -> "EvmChain":
         """Return the chain client, connecting on first use. Raises ConfigError or ChainError."""
-        from hourglass.chain.client import EvmChain
 
         if self._chain is None:
-            connecting = EvmChain.connect(self.network.chain, monotonic=True)
+            connecting = self.network.connect(monotonic=True)
             self._chain = await self.enter_resource(connecting)
         return self._chain
 

@@ -37,7 +37,7 @@ async def open_records(
     The log files are read only if `execution_id` is given. Otherwise the caller reads them once it knows which
     executions it needs.
     """
-    async with EvmChain.connect(network.chain) as chain, open_optional_bus(network) as bus:
+    async with network.connect() as chain, open_optional_bus(network) as bus:
         sources = Sources(
             network.aggregators,
             read_access_token(network),

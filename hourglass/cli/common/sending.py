@@ -120,5 +120,5 @@ def create_payer(
 async def open_silent_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
     """Yield a payer for the network file's account that does not print its calls. Raises ConfigError or ChainError."""
     account = load_paying_account(network)
-    async with EvmChain.connect(network.chain, monotonic=True) as chain:
+    async with network.connect(monotonic=True) as chain:
         yield Payer(network, chain, ReportingSender.for_network(chain, network, account, TerminalProgress()))

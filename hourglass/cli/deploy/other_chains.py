@@ -104,7 +104,9 @@ async def remote_deliveries(
         else (await source_chain.view(source_chain.machine, source_chain.state_machine, "avs"))[0]
     )
     verifier, is_ecdsa = await find_verifier(source_chain, avs_address, operator_set)
-    state = await operator_set_state(source_chain, OperatorSetId(avs_address, operator_set))
+    state = await operator_set_state(
+        source_chain, OperatorSetId(avs_address, operator_set), with_members=False
+    )
     limits = RemoteLimits(choose_min_stake(min_stake, state), parse_table_age(max_table_age))
     if (await source_chain.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
         print_note(

@@ -68,7 +68,7 @@ async def check_network_contracts(
         locations += [
             (chain_id, address) for address in read_addresses(project_folder(folder), chain_id).values()
         ]
-    async with EvmChain.connect(network.chain) as chain:
+    async with network.connect() as chain:
         results = check_contracts(chain, network.chain, network.chains, locations)
         versions = [replace(result, check=CHECK_NAME) async for result in results]
         return versions + [

@@ -55,7 +55,7 @@ async def check_operator_sets(resources: NodeResources) -> AsyncIterator[CheckRe
         try:
             state = await operator_set_state(chain, operator_set)
             if state.reference_timestamp is not None and state.table is None:
-                # Request the table again to get the error: the endpoint may lack the state needed to rebuild it.
+                # Request the table again to get the error: it may be empty or disabled.
                 await chain.operator_table(operator_set, state.reference_timestamp)
             findings.append(_evaluate_operator_set(state, head, resources))
         except ChainError as error:

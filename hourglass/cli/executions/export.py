@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import ExecutionPrefix, resolve_execution_id
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.open_records import read_from_bus
@@ -82,7 +81,7 @@ async def read_recording(network: NetworkConfig, execution: ExecutionId) -> Reco
 
     Raises ChainError.
     """
-    async with EvmChain.connect(network.chain) as chain:
+    async with network.connect() as chain:
         recording = await read_from_bus(network, lambda bus: record(chain, bus, execution), NO_BUS_WARNING)
         return await record(chain, None, execution) if recording is None else recording
 

@@ -147,11 +147,10 @@ async def status(
     resolved_id = (
         None if execution_text is None else await resolve_execution_id(execution_text, network.chain)
     )
-    from hourglass.chain.client import EvmChain
     from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
     from hourglass.records.event_log import EventLog
 
-    chain = await context.enter_resource(EvmChain.connect(network.chain))
+    chain = await context.enter_resource(network.connect())
     log = EventLog(chain, on_progress=update_progress, count=partial(read_execution_count, chain))
 
     def look() -> Awaitable[StatusSnapshot]:

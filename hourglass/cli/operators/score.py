@@ -144,7 +144,7 @@ async def _classify_participation(
     network: NetworkConfig, since: str, workflow: tuple[str, str | None] | None, saved: Record, with_bus: bool
 ) -> list[ClassifiedAttempt]:
     """Classify each operator's participation in the period's attempts, using the chain, the bus and `saved` records."""
-    async with EvmChain.connect(network.chain) as chain:
+    async with network.connect() as chain:
         now = (await chain.head()).timestamp
         attempts = await _read_ended_attempts(chain, network, parse_since(since, now), workflow)
     from_bus = None

@@ -13,11 +13,12 @@ from hourglass.cli.common.output import Format, print_rows, print_wrapped
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.history import ReleaseHistory, read_history, require_releases, short_digest
 from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
+from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 
 NO_BUS_CONSEQUENCE = "So it is unknown which operators have a release ready."
@@ -55,7 +56,14 @@ async def show_status(context: Context, history: ReleaseHistory, digest: str | N
     """Print the readiness of one release, or of all, newest first."""
     entries = history.announcements[::-1] if digest is None else (history.find(digest),)
     chain, network = await context.chain(), context.network
-    quorums = [await read_quorums(chain, _definitions(history, entry)) for entry in entries]
+    is_readable = True
+    try:
+        quorums = [await read_quorums(chain, _definitions(history, entry)) for entry in entries]
+    except ChainError as error:
+        if error.reason not in (Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED):
+            raise
+        print_note(f"! The operators' readiness is unknown. {error}")
+        quorums, is_readable = [() for _ in entries], False
     operators = operators_of(quorum for needed in quorums for quorum in needed)
     sets = [quorum.operator_set for needed in quorums for quorum in needed]
     notes = await read_from_bus(
@@ -82,7 +90,7 @@ async def show_status(context: Context, history: ReleaseHistory, digest: str | N
             print_wrapped(f"  {'✓' if state.has_quorum else '✗'} {state.stake_text()}.")
             for line in state.waiting_lines(network.names):
                 print_wrapped(f"    {line}")
-        elif notes is not None:
+        elif notes is not None and is_readable:
             print_wrapped(
                 "  Its operator sets are not on the chain yet. → Run this command in the project's folder."
             )

@@ -141,7 +141,7 @@ async def _review_on_network(
     triggers: tuple[Address, ...],
     creator: Address | None,
 ) -> RegistrationReview:
-    async with EvmChain.connect(network.chain, monotonic=True) as chain:
+    async with network.connect(monotonic=True) as chain:
         definition = await definition_on_network(chain, network.chain, creator, definition, print_note)
         deliveries, missing = await _check_deliveries(chain, definition, network)
         planned = PlannedRegistration(

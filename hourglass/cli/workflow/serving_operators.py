@@ -9,9 +9,11 @@ from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.open_records import read_from_bus
+from hourglass.errors import ChainError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.releases.readiness import read_agent_notes
 from hourglass.operations.review.network_checks import operator_sets_of
+from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, StakeWeight
@@ -39,10 +41,15 @@ async def check_serving_operators(
     the definition belongs to a release, an agent counts only if it is ready to run that release from `creator`.
     """
     sets = await operator_sets_of(chain, definition)
-    tables = {
-        operator_set: (await operator_set_state(chain, operator_set)).table
-        for operator_set in dict.fromkeys(sets)
-    }
+    try:
+        tables = {
+            operator_set: (await operator_set_state(chain, operator_set)).table
+            for operator_set in dict.fromkeys(sets)
+        }
+    except ChainError as error:
+        if error.reason is not Reason.TABLE_UNAVAILABLE:
+            raise
+        return (Finding(Severity.WARNING, error.reason.code, f"The serving operators are unknown. {error}"),)
     members = {
         operator.address for table in tables.values() if table is not None for operator in table.operators
     }

@@ -154,7 +154,7 @@ async def _design_stream_feed(
         _reject_settings(config, "KeyedFeed", "description", "price_id")
         interval_s = keyed.interval_s
         terms.append(Term("the stream's interval", "interval", interval_s, exact_duration(interval_s)))
-    state, min_stake = await operator_set_state(chain, operator_set), config.min_stake
+    state, min_stake = await operator_set_state(chain, operator_set, with_members=False), config.min_stake
     if is_new:
         await find_verifier(chain, operator_set.avs, operator_set.number)
         min_stake, threshold = (

@@ -208,7 +208,7 @@ class PolicyPlanner:
     async def _warn_about_table_age(self, feed: DeclaredFeed, age_s: int) -> None:
         """Warn if the release's executions outlast the operator tables that an existing feed accepts."""
         source, phase = self.site.source.chain, self.version.definition.phases[feed.phase]
-        state = await operator_set_state(source, self.version.operator_set(feed.phase))
+        state = await operator_set_state(source, self.version.operator_set(feed.phase), with_members=False)
         if warning := expiry_warning(age_s, phase, state, (await source.head()).timestamp):
             self.plan.notes.append(f"! {feed.name} on chain {feed.chain_id}: {warning}")
 

@@ -100,7 +100,7 @@ async def _deploy_feed(
             f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
         )
     verifier, is_ecdsa = await find_verifier(source_chain, operator_set.avs, operator_set.number)
-    state = await operator_set_state(source_chain, operator_set)
+    state = await operator_set_state(source_chain, operator_set, with_members=False)
     limits = (
         choose_min_stake(options.min_stake, state, stream_phase.required_stake),
         choose_table_age(options.max_table_age, stream_phase, state),

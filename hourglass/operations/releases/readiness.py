@@ -14,7 +14,7 @@ from hourglass.bus.port import StreamReader
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.client import EvmChain
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.review.network_checks import operator_sets_of
 from hourglass.workflow.definition import WorkflowDefinition
@@ -190,7 +190,11 @@ async def read_quorums(chain: EvmChain, definitions: Iterable[WorkflowDefinition
             )
     return tuple(
         [
-            Quorum(operator_set, (await operator_set_state(chain, operator_set)).table, threshold)
+            Quorum(
+                operator_set,
+                await require_table(chain, await operator_set_state(chain, operator_set)),
+                threshold,
+            )
             for operator_set, threshold in thresholds.items()
         ]
     )

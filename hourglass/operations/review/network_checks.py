@@ -15,7 +15,7 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices_or_default
-from hourglass.errors import RevertedError
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.operations.review.approver_checks import check_approvers
@@ -90,15 +90,22 @@ class PlannedRegistration:
     async def review(self) -> RegistrationReview:
         """Check operator sets, approvers, timeouts and roles, and simulate the registration. Raises ChainError."""
         sets, phases = await operator_sets_of(self.chain, self.definition), self.definition.phases
-        known = {
-            operator_set: await operator_set_state(self.chain, operator_set)
-            for operator_set in dict.fromkeys(sets)
-        }
+        known, causes = {}, []
+        for operator_set in dict.fromkeys(sets):
+            try:
+                known[operator_set] = await operator_set_state(self.chain, operator_set)
+            except ChainError as error:
+                if error.reason is not Reason.TABLE_UNAVAILABLE:
+                    raise
+                # A registration does not need the members.
+                known[operator_set] = await operator_set_state(self.chain, operator_set, with_members=False)
+                causes.append(Finding(Severity.WARNING, error.reason.code, str(error)))
         head = await self.chain.head()
         findings = [
+            *causes,
             *check_operator_sets(
                 self.definition, [known[operator_set] for operator_set in sets], head.timestamp
-            )
+            ),
         ]
         findings += await check_approvers(self.chain, self.definition)
         findings += await check_timeouts(self.chain, self.definition, self.confirmations)

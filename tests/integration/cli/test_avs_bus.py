@@ -51,6 +51,7 @@ async def assert_late_operator_gets_access_under_old_table(
     assert not unneeded.exists()
 
     hidden = needed.rename(needed.with_suffix(".hidden"))
+    await join(launch, "operator-2", avs)  # The latest state no longer yields the table.
     with pytest.raises(ConfigError) as failed:
         await launch.command(*init)
     assert failed.value.reason is Reason.TABLE_UNAVAILABLE

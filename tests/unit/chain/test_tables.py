@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 from eth_abi.abi import encode
@@ -210,7 +211,8 @@ def test_a_large_set_s_keys_are_read_also_where_an_endpoint_answers_few_requests
         chain = Rationed()
         contracts = CoreContracts(chain.members[0], chain.members[0])
         tables = EigenLayerTables(contracts, chain.core, load_contract("TransportedTables"), chain.ask)
-        assert len(await tables._read_operators(SET, BlockNumber(1))) == len(chain.members)
+        members = await tables._read_weights(SET, BlockNumber(1))
+        assert len(await tables._read_operators(SET, BlockNumber(1), members)) == len(chain.members)
         keys = await asyncio.gather(*(tables.operator_for_key(SET, one) for one in chain.members))
         assert len(keys) == len(chain.members)
         assert asyncio.get_running_loop().time() < 2 * 2 * len(chain.members) / chain.most
@@ -255,7 +257,7 @@ async def transported(
         return answers[data]
 
     return await EigenLayerTables(CoreContracts(SET.avs, SET.avs), core, verifier, ask_at).read(
-        ask, ask_at, SET, TIME
+        ask, ask_at, SET, TIME, Mock()
     )
 
 

@@ -28,7 +28,7 @@ def connections(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     events: list[str] = []
 
     @asynccontextmanager
-    async def connect(_config: object, monotonic: bool) -> AsyncIterator[str]:
+    async def connect(_config: object, monotonic: bool, **_: object) -> AsyncIterator[str]:
         assert monotonic
         events.append("opened")
         yield "chain"

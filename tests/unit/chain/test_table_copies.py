@@ -1,0 +1,209 @@
+"""Operator tables on an endpoint that has pruned their reference block."""
+
+import json
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+from aiohttp import ClientSession, web
+from aiohttp.test_utils import TestServer
+from eth_abi.abi import encode
+
+from aggregator.table_routes import TableRoutes
+from hourglass.bls.signatures import SecretKey, default_backend
+from hourglass.certificate.operator_table import Operator, OperatorTable
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.tables.copies import MAX_CACHED_COPIES, ROUTE, TableCopies, encode_copy
+from hourglass.chain.tables.core_chain import default_table_reader
+from hourglass.chain.tables.eigenlayer import MAINNET
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.errors import ChainError
+from hourglass.operations.releases.readiness import read_quorums
+from hourglass.reasons import Reason
+from hourglass.testing.chain_under_test import ONE_PHASE
+from hourglass.workflow.identifiers import (
+    ZERO_ADDRESS,
+    Address,
+    OperatorSetId,
+    ReferenceTimestamp,
+    StakeWeight,
+)
+
+SET, TIME = OperatorSetId(Address(b"\xbb" * 20), 1), ReferenceTimestamp(1_700_000_000)
+KEYS = [SecretKey(50 + index).public_key(default_backend()) for index in range(3)]
+ROWS = tuple(
+    Operator(Address(bytes([number]) * 20), key.g1, key.g2, (StakeWeight(number * 10**20),))
+    for number, key in enumerate(KEYS, 1)
+)
+TABLE = OperatorTable(SET, TIME, 0, ROWS)
+LATER_ROWS = replace(ROWS[0], weights=(StakeWeight(1),)), ROWS[2]
+"""The set after a withdrawal and a departure."""
+
+
+@dataclass
+class Endpoint:
+    """Serves EigenLayer's contracts, with `latest` as the current members."""
+
+    latest: tuple[Operator, ...] = LATER_ROWS
+    is_archive: bool = False
+    url: str = "http://127.0.0.1:1"
+
+    async def request(self, _method: str, *parameters: Any) -> str:
+        call, block = parameters
+        if block != "latest" and not self.is_archive:
+            raise RpcRefusedError({"code": -32000, "message": "historical state is not available"})
+        found = self._responses(self.latest if block == "latest" else ROWS).get(
+            bytes.fromhex(call["data"][2:])
+        )
+        if found is None:
+            raise RpcRefusedError({"code": 3, "message": "execution reverted"})
+        return "0x" + encode(found[0].split(), found[1:]).hex()
+
+    def _responses(self, rows: tuple[Operator, ...]) -> dict[bytes, tuple[Any, ...]]:
+        machine, core, verifier = (
+            load_contract(name).encode_call
+            for name in ("WorkflowStateMachine", "LocalCore", "TransportedTables")
+        )
+        anywhere, key = ("address", str(SET.avs)), TABLE.aggregate_g1
+        info = TABLE.root, len(ROWS), (key.x, key.y), TABLE.total_weights
+        members = [str(row.address) for row in rows], [row.weights for row in rows]
+        responses: dict[bytes, tuple[Any, ...]] = {
+            machine("avs"): anywhere,
+            machine("verifier"): anywhere,
+            machine("ecdsaVerifier"): ("address", str(ZERO_ADDRESS)),
+            verifier("operatorTableUpdater"): anywhere,
+            verifier("latestReferenceTimestamp", SET): ("uint32", TIME),
+            verifier("getOperatorSetInfo", SET, TIME): (
+                "(bytes32,uint256,(uint256,uint256),uint256[])",
+                info,
+            ),
+            verifier("getTotalStakeWeights", SET, TIME): ("uint256[]", TABLE.total_weights),
+            verifier("maxOperatorTableStaleness", SET): ("uint32", 0),
+            verifier("isRootValidByTimestamp", TIME): ("bool", True),
+            verifier("getReferenceBlockNumberByTimestamp", TIME): ("uint32", 7),
+            core("getOperatorTableCalculator", SET): anywhere,
+            core("getOperatorSetWeights", SET): ("address[] uint256[][]", *members),
+        }
+        for row in ROWS:
+            g1, g2 = row.pubkey_g1, row.pubkey_g2
+            responses[core("getBN254Key", SET, row.address)] = "uint256[6]", (g1.x, g1.y, *g2.words)
+            responses[core("getOperatorFromSigningKey", SET, g1.to_bytes())] = (
+                "address bool",
+                str(row.address),
+                row in rows,
+            )
+        return responses
+
+    def connect(self, *aggregators: str) -> EvmChain:
+        chain = EvmChain(self, MAINNET, SET.avs, load_contract("WorkflowStateMachine"))
+        return replace(chain, eigenlayer=default_table_reader(chain._calls), aggregator_urls=aggregators)
+
+
+@pytest.fixture(autouse=True)
+def own_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+
+
+@asynccontextmanager
+async def aggregator(copy: str | None = None) -> AsyncIterator[str]:
+    """Serve the real route from an archive endpoint, or else this text."""
+
+    async def respond(_: web.Request) -> web.Response:
+        return web.Response(text=copy)
+
+    routes, app = (
+        TableRoutes(Endpoint(is_archive=True, url="http://127.0.0.1:2").connect()),
+        web.Application(),
+    )
+    app.router.add_get(ROUTE, routes.handler(AsyncMock()) if copy is None else respond)
+    async with TestServer(app) as server:
+        yield str(server.make_url(""))
+
+
+async def test_an_unchanged_set_is_rebuilt_from_the_latest_state() -> None:
+    assert await Endpoint(ROWS).connect().operator_table(SET, TIME) == TABLE
+
+
+async def test_an_author_gets_a_changed_set_s_table_from_an_aggregator_and_then_from_the_cache() -> None:
+    async with aggregator() as url:
+        (quorum,) = await read_quorums(Endpoint().connect(url), [ONE_PHASE])
+    assert quorum.table == TABLE
+    assert await Endpoint().connect().operator_table(SET, TIME) == TABLE
+
+
+async def test_an_unreadable_table_is_an_error_that_names_the_endpoint_and_the_remedy() -> None:
+    chain = Endpoint().connect()
+    for read in (partial(read_quorums, chain, [ONE_PHASE]), partial(operator_set_state, chain, SET)):
+        with pytest.raises(ChainError) as failed:
+            await read()
+        assert failed.value.reason is Reason.TABLE_UNAVAILABLE
+        assert Endpoint.url in failed.value.detail
+        assert "`chain.eigenlayer.rpc_url`" in failed.value.advice
+    assert (await operator_set_state(chain, SET, with_members=False)).total_weights == TABLE.total_weights
+
+
+def swapped(name: str, rows: Any) -> Any:
+    return [rows[0] | {name: rows[1][name]}, rows[1] | {name: rows[0][name]}, rows[2]]
+
+
+FALSE_ROWS: dict[str, Callable[[Any], Any]] = {
+    **{name: partial(swapped, name) for name in ("g1", "g2", "weights")},
+    "order": lambda rows: rows[::-1],
+    "missing row": lambda rows: rows[1:],
+    "negative weight": lambda rows: [row | {"weights": ["-1"]} for row in rows],
+    "infinite weight": lambda rows: [row | {"weights": [float("inf")]} for row in rows],
+    "no point": lambda rows: [row | {"g1": "0x" + "01" * 64} for row in rows],
+    "no rows": lambda _: None,
+}
+
+
+@pytest.mark.parametrize("fault", FALSE_ROWS)
+async def test_a_false_copy_is_rejected_and_the_next_aggregator_is_used(fault: str) -> None:
+    rows = FALSE_ROWS[fault](json.loads(encode_copy(TABLE))["operators"])
+    async with aggregator(json.dumps({"operators": rows})) as faulty, aggregator() as honest:
+        with pytest.raises(ChainError, match=faulty):
+            await Endpoint().connect(faulty).operator_table(SET, TIME)
+        assert await Endpoint().connect(faulty, honest).operator_table(SET, TIME) == TABLE
+
+
+async def test_a_restarted_node_uses_its_cache_and_replaces_a_damaged_file(tmp_path: Path) -> None:
+    await Endpoint(is_archive=True).connect().operator_table(SET, TIME)
+    assert await Endpoint().connect().operator_table(SET, TIME) == TABLE
+    (file,) = (tmp_path / "hourglass/tables").iterdir()
+    file.write_bytes(file.read_bytes()[:100])
+    async with aggregator() as url:
+        assert await Endpoint().connect(url).operator_table(SET, TIME) == TABLE
+    assert file.read_bytes() == encode_copy(TABLE)
+
+
+def test_the_cache_is_bounded(tmp_path: Path) -> None:
+    for timestamp in range(MAX_CACHED_COPIES + 2):
+        TableCopies("").save(replace(TABLE, reference_timestamp=ReferenceTimestamp(timestamp)))
+    assert len(list(tmp_path.rglob("*.json"))) == MAX_CACHED_COPIES
+
+
+@pytest.mark.parametrize(
+    ("path", "status"),
+    [
+        (f"{SET.avs}/1/{TIME - 1}", 404),
+        (f"{ROWS[0].address}/1/{TIME}", 404),
+        (f"{SET.avs}/{2**32}/1", 400),
+        ("x/1/1", 400),
+    ],
+)
+async def test_an_aggregator_reads_only_the_latest_tables_of_its_avs_on_request(
+    path: str, status: int
+) -> None:
+    async with (
+        aggregator() as url,
+        ClientSession() as session,
+        session.get(f"{url}/tables/{path}") as response,
+    ):
+        assert response.status == status
