@@ -151,7 +151,7 @@ class StreamStatus(TypedDict):
     """The phase's name."""
     health: StreamHealth
     rejected_on: list[int]
-    """The chains that reject the operator tables of this execution and of all that overlap it."""
+    """The chains whose verifier or feed rejects the tables of this execution and of all that overlap it."""
 
 
 class AggregatorStatus(TypedDict):

@@ -22,6 +22,7 @@ from aggregator.session_driver import SessionDriver
 from aggregator.status_types import StreamStatus
 from aggregator.stream_tables import StreamTables
 from hourglass.chain.tables.acceptance import TableId
+from hourglass.common.keccak import keccak
 from hourglass.errors import HourglassError
 from hourglass.monitoring.metrics import bounded_label
 from hourglass.reasons import Reason
@@ -60,12 +61,12 @@ def stream_statuses(
                     "rejected_on": [],
                 }
             )
-            key = execution.workflow_id, terms.slot.phase_index, terms.payload
+            key = execution.workflow_id, terms.slot.phase_index, keccak(terms.payload)
             table = TableId(terms.operator_set, terms.started.reference_timestamp)
             if execution.execution_id not in tables.revoked:
                 overlapping.setdefault(key, []).append((found[-1], table))
-    for executions in overlapping.values():
-        chains = tables.chains_rejecting({table for _, table in executions})
+    for stream, executions in overlapping.items():
+        chains = tables.chains_rejecting({table for _, table in executions}, stream)
         for status, _ in executions:
             status["rejected_on"] += chains
     return sorted(found, key=lambda stream: STATE_ORDER.index(stream["health"]["state"]))

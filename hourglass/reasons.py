@@ -178,11 +178,12 @@ class Reason(Enum):
         "A chain rejects the proofs of a stream.",
         (
             "The chain has disabled or never received the operator table of every execution that runs the stream, or "
-            "has replaced a table from before its guard's resume."
+            "has replaced a table from before its guard's resume. A feed also rejects a table that is too old or has "
+            "too little stake."
         ),
         (
-            "Aggregators start a replacement once the chain accepts a newer table. If they do not, the workflow's "
-            "creator should run `hourglass schedule renewals`."
+            "Aggregators start a replacement once the chain and its feed accept a newer table. If they do not, the "
+            "workflow's creator should run `hourglass schedule renewals`."
         ),
     )
     TABLE_MISMATCH = (
@@ -199,9 +200,18 @@ class Reason(Enum):
     )
     TABLE_STALE = (
         "table_stale", Fault.WORLD,
-        "The operator table is too old for the phase to finish.",
-        "The operator table will exceed the operator set's maximum staleness before the phase's deadline.",
-        "Publish a new operator table for the operator set.",
+        "The operator table is too old.",
+        "The table exceeds the age limit of the verifier or of a contract, or would before the phase's deadline.",
+        (
+            "Wait for EigenLayer's next table, and report it to EigenLayer if it is overdue. If a newer table exists, "
+            "start a new execution. If tables are punctual, shorten the phase's timeout."
+        ),
+    )
+    TABLE_OVERDUE = (
+        "table_overdue", Fault.WORLD,
+        "EigenLayer's next operator table is late.",
+        "A chain has had no new table of the operator set for longer than EigenLayer's update interval.",
+        "Report the delay to EigenLayer. Work continues until the table expires, and resumes with the next one.",
     )
 
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────
@@ -1083,9 +1093,12 @@ class Reason(Enum):
     )
     REQUIRED_STAKE_NOT_MET = (
         "required_stake_not_met", Fault.AUTHOR,
-        "The operator set has less stake than the phase requires.",
-        "The total stake in the latest operator table is zero, or below the phase's required stake.",
-        "Lower the phase's required stake, or wait for more operators.",
+        "The operator set has less stake than the phase or a contract requires.",
+        "The total stake in the latest operator table is zero, or below the minimum of the phase or contract.",
+        (
+            "Have operators allocate more stake. A new version can lower a phase's required stake, but the minimum of "
+            "a feed or a deliveries contract is immutable."
+        ),
     )
     BN254_ENDED = (
         "bn254_ended", Fault.AUTHOR,

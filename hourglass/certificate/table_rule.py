@@ -15,12 +15,12 @@ TRANSPORT_GRACE_S = 3 * 3_600
 
 
 class TableFault(Enum):
-    """Why a contract rejects a table, in the order in which a feed checks."""
+    """Why a contract rejects a table. If several apply, the first counts."""
 
     MISSING = "missing"
+    DISABLED = "disabled"
     STALE = "stale"
     """The table is older than the verifier allows."""
-    DISABLED = "disabled"
     REPLACED = "replaced"
     EXPIRED = "expired"
     """The table is older than the contract allows."""
@@ -156,8 +156,8 @@ def _find_fault(table: TableFacts, limits: TableLimits) -> TableFault | None:
         return TableFault.MISSING
     age_s, behind_s = table.as_of + limits.needed_s - table.timestamp, table.latest - table.timestamp
     checks = {
-        TableFault.STALE: 0 < table.staleness_s < age_s,
         TableFault.DISABLED: table.is_disabled,
+        TableFault.STALE: 0 < table.staleness_s < age_s,
         TableFault.REPLACED: limits.overlap_s is not None and behind_s > limits.overlap_s,
         TableFault.EXPIRED: 0 < limits.max_age_s < age_s,
         TableFault.TOO_LITTLE_STAKE: table.total_stake < max(limits.min_stake, 1),
