@@ -11,6 +11,7 @@ from hourglass.avs.deployment import (
 from hourglass.chain.catalogue import decode_bundled_error
 from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
+from hourglass.chain.error_notices import find_notice
 from hourglass.chain.other_errors import decode_external_error
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.chain.upgrades import GAS_OF_BYTE, GAS_OF_CREATION
@@ -85,4 +86,6 @@ def _refusal(change: Change, data: bytes) -> ConfigError:
     name, fields = decode_bundled_error(data) or decode_external_error(data)
     error = format_contract_error(name or f"0x{data[:4].hex()}", fields)
     detail = f"On chain {change.chain_id}, the call to {change.description} would revert with {error}."
-    return ConfigError(Reason.INVALID_CONFIG, detail)
+    refusal = ConfigError(Reason.INVALID_CONFIG, detail)
+    refusal.advice = find_notice(data) or refusal.advice
+    return refusal

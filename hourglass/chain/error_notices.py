@@ -5,6 +5,8 @@ from functools import cache
 from importlib import resources
 
 from hourglass.chain.codec import SELECTOR_BYTES
+from hourglass.chain.eigenlayer_errors import ADVICE
+from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 
@@ -12,10 +14,19 @@ from hourglass.reasons import Reason
 def with_notice(error: RevertedError, data: bytes) -> RevertedError:
     """Make the notice of the error in `data` the advice, unless the error has a reason code of its own."""
     if error.reason is Reason.CALL_REFUSED:
-        error.advice = _notices().get("0x" + data[:SELECTOR_BYTES].hex(), error.advice)
+        error.advice = find_notice(data) or error.advice
     return error
+
+
+def find_notice(data: bytes) -> str | None:
+    """Return the advice for revert data from a bundled contract or from EigenLayer, or None."""
+    return _notices().get("0x" + data[:SELECTOR_BYTES].hex())
 
 
 @cache
 def _notices() -> dict[str, str]:
-    return dict(json.loads(resources.files("hourglass.chain").joinpath("error_notices.json").read_bytes()))
+    bundled = dict(json.loads(resources.files("hourglass.chain").joinpath("error_notices.json").read_bytes()))
+    return bundled | {
+        "0x" + keccak(signature.encode())[:SELECTOR_BYTES].hex(): advice
+        for signature, advice in ADVICE.items()
+    }

@@ -6,28 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.chain.codec import SELECTOR_BYTES, Contract
+from hourglass.chain.eigenlayer_errors import SIGNATURES
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
 from hourglass.project.foundry_output import foundry_output
 from hourglass.workflow.abi_signatures import FunctionSignature, parse_function_signature
-
-EIGENLAYER_ERRORS = """
-ArrayLengthMismatch() CannotDisableGeneratorRoot() CertificateInvalid() CertificateStale() ConfigurationAlreadySet()
-ECAddFailed() ECMulFailed() ECPairingFailed() EmptyCertificateSignature() EmptyRoot() ExecutorOperatorSetNotRegistered()
-ExecutorOperatorSetTaskConfigNotSet() ExpModFailed() FeeAlreadyRefunded() GlobalTableRootInFuture()
-GlobalTableRootStale() IndexOutOfBounds() InvalidAddressZero() InvalidConfirmationThreshold() InvalidConsensusType()
-InvalidConsensusValue() InvalidCurveType() InvalidFeeReceiver() InvalidFeeSplit() InvalidGenerator()
-InvalidGlobalTableRoot() InvalidIndex() InvalidKeyFormat() InvalidKeypair() InvalidMessageHash() InvalidMetadataURI()
-InvalidOperatorIndex() InvalidOperatorSet() InvalidOperatorSetOwner() InvalidOperatorSetProof() InvalidPermissions()
-InvalidProofLength() InvalidReferenceTimestamp() InvalidRoot() InvalidShortString() InvalidSignature()
-InvalidSignatureLength() InvalidTaskCreator() InvalidTaskStatus(uint8,uint8) InvalidUpgradeByTime() InvalidWadToSlash()
-KeyAlreadyRegistered() KeyNotFound((address,uint32),address) MustPublishMetadataURI() NoReleases()
-NonSignerIndicesNotSorted() OnlyRefundCollector() OnlyTableUpdater() OperatorAlreadyRegistered() OperatorCountZero()
-OperatorNotSlashable() OperatorSetNotConfigured() OperatorStillSlashable((address,uint32),address) PayloadIsEmpty()
-ReferenceTimestampDoesNotExist() RootDisabled() SignatureExpired() SignersNotOrdered() SlasherNotSet()
-StringTooLong(string) TableUpdateForPastTimestamp() TableUpdateStale() TaskSLAExceedsMaximum() ThresholdNotMet()
-TimestampAtCreation() VerificationFailed() ZeroAddress() ZeroPubkey()
-"""
 
 
 def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
@@ -47,10 +30,7 @@ def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
 
 @cache
 def _eigenlayer_errors() -> dict[bytes, FunctionSignature]:
-    return {
-        signature.selector: signature
-        for signature in map(parse_function_signature, EIGENLAYER_ERRORS.split())
-    }
+    return {signature.selector: signature for signature in map(parse_function_signature, SIGNATURES)}
 
 
 @cache
