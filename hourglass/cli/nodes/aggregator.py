@@ -1,6 +1,6 @@
 """`hourglass aggregator`: run an aggregator node."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from aggregator.config import AggregatorConfig
+from aggregator.extension import ExtensionFactory
 from aggregator.node import AggregatorNode, Contracts
 from aggregator.node import run as run_aggregator
 from hourglass.bus.nats import NatsBus
@@ -99,39 +100,45 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         _open_destination_chains(config, account) as other_chains,
     ):
         await chain.require_table_source()
-        mailbox = await open_mailbox(chain, config.chain)
-        deliveries = await open_deliveries(chain, config.chain, only_paid=not config.deliver_unpaid)
-        schedules = await open_schedules(chain, config.chain)
+        contracts, extensions = await open_contracts(config, chain, other_chains)
 
         def ready(node: AggregatorNode) -> None:
             stop.grace_s = config.stop_grace_s
             print_ready(node.port or 0)
 
-        initiators = EvmInitiators(chain, deliveries, schedules)
-        reports = await open_reports(chain, config.chain)
-        committed_at = (
-            None if config.judge is None else Judge(chain, Address.parse(config.judge)).committed_at
-        )
-        guard = await find_guard(chain, config.chain)
-        contracts = Contracts(
-            mailbox=mailbox,
-            initiators=initiators,
-            committed_at=committed_at,
-            get_execution_number=None if deliveries is None else deliveries.get_execution_number,
-            table_checks={chain.chain_id: partial(TableChecker().read, chain, guard=guard)}
-            | {other.deliveries.chain_id: other.deliveries.read_table for other in other_chains},
-        )
-        extensions = aggregator_extensions(
-            deliveries=deliveries,
-            reports=reports,
-            other_chains=other_chains,
-            payers=initiators,
-            schedules=schedules,
-            schedule_creations=None if schedules is None else schedules.creation_tracker,
-            renewals=open_renewals(chain, config.chain),
-            meters=EvmMeters(chain),
-        )
         await run_aggregator(config, chain, bus, account, ready, contracts, stop.requested, extensions)
+
+
+async def open_contracts(
+    config: AggregatorConfig, chain: EvmChain, other_chains: Sequence[DestinationChain] = ()
+) -> tuple[Contracts, list[ExtensionFactory]]:
+    """Return an aggregator's contract clients and extensions. Raises ChainError."""
+    mailbox = await open_mailbox(chain, config.chain)
+    deliveries = await open_deliveries(chain, config.chain, only_paid=not config.deliver_unpaid)
+    schedules = await open_schedules(chain, config.chain)
+    initiators = EvmInitiators(chain, deliveries, schedules)
+    reports = await open_reports(chain, config.chain)
+    committed_at = None if config.judge is None else Judge(chain, Address.parse(config.judge)).committed_at
+    guard = await find_guard(chain, config.chain)
+    contracts = Contracts(
+        mailbox=mailbox,
+        initiators=initiators,
+        committed_at=committed_at,
+        get_execution_number=None if deliveries is None else deliveries.get_execution_number,
+        table_checks={chain.chain_id: partial(TableChecker().read, chain, guard=guard)}
+        | {other.deliveries.chain_id: other.deliveries.read_table for other in other_chains},
+    )
+    extensions = aggregator_extensions(
+        deliveries=deliveries,
+        reports=reports,
+        other_chains=other_chains,
+        payers=initiators,
+        schedules=schedules,
+        schedule_creations=None if schedules is None else schedules.creation_tracker,
+        renewals=open_renewals(chain, config.chain),
+        meters=EvmMeters(chain),
+    )
+    return contracts, extensions
 
 
 @asynccontextmanager

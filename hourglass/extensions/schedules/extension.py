@@ -6,6 +6,7 @@ from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.console.pages import ConsolePage
 from aggregator.extension import Extension, Job, NodeCore
+from aggregator.ticking_streams import TickingStreams
 from hourglass.chain.calls import Call
 from hourglass.chain.past_events import EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
@@ -17,6 +18,7 @@ from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.extensions.schedules.metrics import schedule_metric_families
 from hourglass.extensions.schedules.sponsorship import classify_start_sponsor
+from hourglass.workflow.identifiers import Address, ExecutionId
 
 
 class SchedulesExtension(Extension):
@@ -82,8 +84,14 @@ def _build_renewal_job(core: NodeCore, renewals: RenewalAccounts) -> RenewalWork
 
 
 def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
-    send = core.order.send_deferred
+    send, ticking = core.order.send_deferred, TickingStreams(core.phases.drivers)
+
+    def find_streaming() -> dict[Address, ExecutionId]:
+        known = core.source.history.executions
+        return {known[id].initiator: id for id in ticking.executions() if id in known}
+
     return StartWork(
+        find_streaming=find_streaming,
         turns=core.turns,
         stopping=core.stopping,
         schedules=schedules,

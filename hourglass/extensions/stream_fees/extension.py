@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from aggregator.extension import Extension, Job, NodeCore
+from aggregator.ticking_streams import TickingStreams
 from hourglass.chain.calls import Call
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.stream_fees.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
@@ -23,12 +24,22 @@ class StreamFeesExtension(Extension):
         self._jobs: Sequence[Job] = ()
         if meters is None:
             return
-        send = core.order.send_deferred
+        send, ticking = core.order.send_deferred, TickingStreams(core.phases.drivers)
         refunds = RefundWork(
-            turns=core.turns, stopping=core.stopping, chain=core.chain, meters=meters, send=send
+            turns=core.turns,
+            stopping=core.stopping,
+            chain=core.chain,
+            meters=meters,
+            send=send,
+            ticking=ticking,
         )
         settlements = SettlementWork(
-            turns=core.turns, stopping=core.stopping, refunds=refunds, edges=core.edges, send=send
+            turns=core.turns,
+            stopping=core.stopping,
+            refunds=refunds,
+            edges=core.edges,
+            send=send,
+            ticking=ticking,
         )
         core.streams.attested.connect(settlements.add_attestation)
         core.streams.decided.connect(settlements.add_decision)

@@ -10,6 +10,7 @@ from typing import Any
 
 from aggregator.leader_rotation import RetryPolicy, RetryState, retry_forever
 from aggregator.session_driver import SendCall
+from aggregator.ticking_streams import TickingStreams
 from aggregator.work.base import Work
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.fees.streams import Bill, Meter
@@ -25,6 +26,8 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=300.0)
 MAX_POLL_INTERVAL_S = 600.0
 """Maximum seconds between two checks of whether an execution has ended."""
+TICKING_POLL_INTERVAL_S = 30.0
+"""Seconds between two checks of whether a stream still ticks. The check takes no request."""
 MISSING_POLL_INTERVAL_S = 30.0
 FORGET_MISSING_S = 3_600.0
 """Seconds after which a bill that every read lacks counts as removed by a reorg. Until then, the endpoint may lag."""
@@ -59,6 +62,7 @@ class RefundWork(Work[OpenBill]):
     chain: Chain
     meters: Meters
     send: SendCall
+    ticking: TickingStreams = field(default_factory=TickingStreams)
     bills: dict[ExecutionId, OpenBill] = field(default_factory=dict)
     _known_meters: dict[Address, Meter] = field(default_factory=dict)
     """Every meter seen so far. Running executions stay with their meter when the vault is replaced."""
@@ -100,6 +104,10 @@ class RefundWork(Work[OpenBill]):
 
     async def process_item(self, item: OpenBill) -> None:
         """Close the bill if it is due and this node's turn has come. Otherwise, schedule the next check."""
+        if item.execution in self.ticking.executions():
+            item.missing_since = item.closed_by = None
+            item.progress.next_try = self.now + TICKING_POLL_INTERVAL_S
+            return
         bill = await item.meter.bill(item.execution)
         if bill is None:
             self._wait_for_missing(item)

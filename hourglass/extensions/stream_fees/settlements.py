@@ -15,6 +15,7 @@ from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import RetryState
 from aggregator.session_driver import SendCall, SessionDependencies
+from aggregator.ticking_streams import TickingStreams
 from aggregator.work.base import Work
 from hourglass.certificate.certification import BadSignatures, read_signature
 from hourglass.certificate.digests import phase_message_hash
@@ -88,6 +89,7 @@ class SettlementWork(Work[StreamAccount]):
     refunds: RefundWork
     edges: SessionDependencies
     send: SendCall
+    ticking: TickingStreams = field(default_factory=TickingStreams)
     accounts: dict[ObservationSlot, StreamAccount] = field(default_factory=dict)
     _chain_time: int = 0
 
@@ -183,7 +185,7 @@ class SettlementWork(Work[StreamAccount]):
                 del self.accounts[stream.terms.slot]
             return
         item.free_since = None
-        is_quiet = stream.is_quiet(self.now)
+        is_quiet = stream.is_quiet(self.now) and not self._is_between_ticks(stream)
         if not is_quiet and not stream.has_full_period(
             metering.checked_tick, metering.rate, self._chain_time
         ):
@@ -210,6 +212,12 @@ class SettlementWork(Work[StreamAccount]):
             is_over or stream.has_full_period(settled.last_tick, metering.rate, self._chain_time)
         ):
             await self._settle_in_turn(item, metering, settled)
+
+    def _is_between_ticks(self, stream: PaidStream) -> bool:
+        """Return True if the stream is quiet only because its interval is long."""
+        return self._chain_time < stream.schedule.last_window_end and self.ticking.is_ticking(
+            stream.terms.slot
+        )
 
     async def _forget_once_final(self, item: StreamAccount, metering: Metering) -> None:
         """Keep a settled stream's last tick for as long as a reorg can remove its settlement."""

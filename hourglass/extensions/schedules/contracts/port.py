@@ -7,7 +7,7 @@ from typing import Protocol
 from hourglass.chain.calls import CallContract
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.schedules import UNLIMITED_RUNS
+from hourglass.workflow.schedules import UNLIMITED_RUNS, Schedule
 from hourglass.workflow.starting_event import StartingEvent
 
 CATCH_UP_S = 24_000
@@ -217,6 +217,10 @@ class Schedules(Protocol):
 
         If `for_events` is True, all must be event schedules. Otherwise, all must be time-based schedules.
         """
+        ...
+
+    async def timing(self, schedule: Address) -> Schedule:
+        """Return a time-based schedule's immutable terms."""
         ...
 
     async def occurrence_outcomes(

@@ -8,7 +8,7 @@ event schedules separately. It also polls third parties' schedules separately fr
 """
 
 import asyncio
-from collections.abc import Coroutine, Hashable, Iterable
+from collections.abc import Callable, Coroutine, Hashable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -48,6 +48,7 @@ from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.extensions.schedules.jobs.due_starts import DueStart, DueStarts
 from hourglass.extensions.schedules.jobs.events import EventReader
 from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
+from hourglass.extensions.schedules.jobs.stream_skips import StreamSkips
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
@@ -134,6 +135,8 @@ class StartWork(Work[DueStart]):
     send: SendCall
     payments: PaymentWork
     poll_interval_s: float
+    find_streaming: Callable[[], Mapping[Address, ExecutionId]] = dict
+    """Returns the executions whose streams are producing values, by initiator."""
     head: Block | None = None
     """The latest known head block. Due occurrences change only with a new block."""
     starts: DueStarts = field(default_factory=DueStarts)
@@ -161,9 +164,13 @@ class StartWork(Work[DueStart]):
     _logged_debtors: set[Address] = field(default_factory=set)
     """Schedules for which a warning about unpaid starts has already been logged."""
     _events: EventReader = field(init=False)
+    _stream_skips: StreamSkips = field(init=False)
+    _skipping: dict[bool, dict[Address, Skip]] = field(default_factory=dict)
+    """The schedules that are not polled while their streams run. The key is True for the creators' own schedules."""
 
     def __post_init__(self) -> None:
         self._missed = MissedRuns(self.schedules)
+        self._stream_skips = StreamSkips(self.schedules)
         self._events = EventReader(
             self.schedules, self.starts, self._wait_for_change, self.wakeup, lambda: self.turns.pace.block_s
         )
@@ -265,6 +272,8 @@ class StartWork(Work[DueStart]):
             )
             candidates = [overview for overview in known if _may_be_due(overview, now)]
             idle = [overview.schedule for overview in known if not _may_be_due(overview, now)]
+            self._skipping[is_own] = skipping = await self._find_stream_skips(candidates, now)
+            candidates = [overview for overview in candidates if overview.schedule not in skipping]
             # Rotate through the candidates, because many schedules may be due but unable to start.
             batch = (candidates[offset:] + candidates[:offset])[:MAX_QUERIES_PER_POLL]
             offset = (
@@ -287,9 +296,16 @@ class StartWork(Work[DueStart]):
                 for overview in found
                 if overview.due_at is not None
             ]
-            if self.starts.update_timed_occurrences([*addresses, *idle], due, self.now):
+            if self.starts.update_timed_occurrences([*addresses, *idle, *skipping], due, self.now):
                 self.wakeup.set()
             poll_token = await self._wait_for_change(poll_token)
+
+    async def _find_stream_skips(self, due: list[ScheduleOverview], now: int | None) -> dict[Address, Skip]:
+        if now is None or not due:
+            return {}
+        streaming, addresses = self.find_streaming(), (overview.schedule for overview in due)
+        running = {address: streaming[address] for address in addresses if address in streaming}
+        return await self._stream_skips.find(running, now)
 
     # ── Starting executions ───────────────────────────────────────────────────────────────────────────
 
@@ -442,6 +458,9 @@ class StartWork(Work[DueStart]):
         return tuple(found)
 
     def _current_skip(self, schedule: Address) -> Skip | None:
+        for skipping in self._skipping.values():
+            if schedule in skipping:
+                return skipping[schedule]
         return next(
             (due.skip for due in self.starts.by_schedule.get(schedule, {}).values() if due.skip), None
         )

@@ -22,7 +22,7 @@ ME = Address(b"\x09" * 20)
 ENDS_AT, WINDOW_S = 2 * FORGET_MISSING_S, 600
 
 
-def refunds_sent(is_missing: Callable[[float], bool]) -> int:
+def refunds_sent(is_missing: Callable[[float], bool], ticks_until: float = 0) -> int:
     """Run the job on one bill, which reads lack at the given times. Return the number of refunds."""
     sent: list[object] = []
 
@@ -30,6 +30,7 @@ def refunds_sent(is_missing: Callable[[float], bool]) -> int:
         began = loop_time()
 
         async def bill(_: object) -> Any:
+            assert loop_time() - began >= ticks_until, "a ticking stream needs no request"
             found = SimpleNamespace(is_closed=bool(sent), rate=SimpleNamespace(window_s=WINDOW_S))
             return None if is_missing(loop_time() - began) else found
 
@@ -48,6 +49,10 @@ def refunds_sent(is_missing: Callable[[float], bool]) -> int:
         meter = SimpleNamespace(bill=bill, deposit=deposit, build_close_call=lambda _: CallContract(ME, b""))
         chain = cast(Any, SimpleNamespace(head=head, finalized_block_number=finalized_block_number))
         work = RefundWork(turns=LeaderRotation(ME, allowlist=(ME,)), chain=chain, meters=chain, send=send)
+        ticking = SimpleNamespace(
+            executions=lambda: [SLOT.execution_id] * (loop_time() - began < ticks_until)
+        )
+        work.ticking = cast(Any, ticking)
         work._watch(SLOT.execution_id, cast(Any, meter))
         while work.bills:
             assert loop_time() - began < 2 * ENDS_AT, "the bill is never forgotten"
@@ -66,6 +71,10 @@ def refunds_sent(is_missing: Callable[[float], bool]) -> int:
 )
 def test_a_bill_that_a_lagging_endpoint_lacks_is_still_refunded(is_missing: Callable[[float], bool]) -> None:
     assert refunds_sent(is_missing) == 1
+
+
+def test_a_bill_is_read_and_refunded_only_after_its_stream_stops_ticking() -> None:
+    assert refunds_sent(lambda _: False, ticks_until=ENDS_AT) == 1
 
 
 def test_a_bill_that_a_reorg_removed_is_forgotten() -> None:

@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from samples import INPUTS, SET, SLOT, TABLE, attestation
@@ -205,3 +206,21 @@ def test_strangers_streams_leave_a_quarter_of_the_budget_for_creators(kind: type
 
 def test_a_refund_waits_once_half_of_the_budget_is_spent() -> None:
     assert refusals(CloseBill, ETHER // 2)[TransactionCause.CREATOR] is Reason.SPEND_CAPPED
+
+
+def test_the_chain_is_not_read_between_the_ticks_of_a_slow_stream(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene, ticking = Scene(), {STREAM}
+    scene.work.ticking = stub(is_ticking=ticking.__contains__)
+    monkeypatch.setattr(scene, "phase", reads := AsyncMock(wraps=scene.phase))
+
+    async def run() -> None:
+        scene.work.add_attestation(TERMS, attestation(0, b""))
+        (account,) = scene.work.pending_items()
+        await asyncio.sleep(300)
+        await scene.work.process_item(account)
+        assert reads.call_count == 0
+        ticking.clear()
+        await scene.work.process_item(account)
+        assert reads.call_count == 1
+
+    run_simulated(run, 0)
