@@ -110,6 +110,7 @@ REASONS = {
     "RenewalNotAllowed": Reason.UNAUTHORIZED,
     "PaddedCalldata": Reason.UNAUTHORIZED,
     "NotRenewable": Reason.NOT_DUE,
+    "NotWatching": Reason.NOT_DUE,
     "NoNewerTable": Reason.NOT_DUE,
     # Insurance
     "NotTheUnderwriter": Reason.UNAUTHORIZED,

@@ -46,6 +46,13 @@ def starts_by_watching(definition: WorkflowDefinition) -> bool:
     return all(watches_present(definition.phases[index]) for index in definition.first_phases)
 
 
+def acts_on_alarms(definition: WorkflowDefinition) -> bool:
+    """Return True if every first phase is a stream with `until`, and other phases follow. Its schedule renews it."""
+    return not definition.has_only_streams and all(
+        alarm_plan_of(definition.phases[index]) for index in definition.first_phases
+    )
+
+
 def watches_present(phase: PhaseDefinition) -> bool:
     """Return True for a stream with `until`, and for a condition on a watched value without events or approvals."""
     leaves = _leaves(phase)

@@ -69,6 +69,7 @@ ACCESS_ERRORS = {
     "NotTheCreator",
     "NotTheOwner",
     "OwnableUnauthorizedAccount",
+    "RenewalNotAllowed",
 }
 UPDATES = {"update", "updatePriceFeeds", "updatePriceFeedsIfNecessary"}
 PARSERS = {

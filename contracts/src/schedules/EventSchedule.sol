@@ -5,6 +5,7 @@ import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
 
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
 import {GasPayments} from "../libraries/GasPayments.sol";
+import {MachineViews} from "../libraries/MachineViews.sol";
 import {ScheduleAccount} from "./ScheduleAccount.sol";
 
 /// @title Schedule that executes a workflow for each matching event of a contract
@@ -214,23 +215,14 @@ contract EventSchedule is ScheduleAccount {
         emit Started(uint256(transactionHash), executionId, msg.sender, spent);
     }
 
-    function _isOwnerOrListed(address account) private view returns (bool) {
-        if (account == owner) return true;
-        address[] memory aggregators = machine.aggregators();
-        for (uint256 i = 0; i < aggregators.length; ++i) {
-            if (aggregators[i] == account) return true;
-        }
-        return false;
-    }
-
     /// @dev Returns true if a CONDITIONAL or CONTINUOUS phase has started. Its triggers, approvals, events and ticks
     /// are tied to this execution and may not recur.
     function _hasProgressToLose(bytes32 executionId) private view returns (bool) {
-        uint32 phaseCount = machine.getExecution(executionId).phaseCount;
+        (, uint256 phaseCount,) = MachineViews.executionSummary(machine, executionId);
         for (uint32 i = 0; i < phaseCount; ++i) {
-            Types.PhaseView memory phase = machine.getPhase(executionId, i);
-            bool waits = phase.phaseType == Types.PhaseType.CONDITIONAL || phase.phaseType == Types.PhaseType.CONTINUOUS;
-            if (waits && phase.status != Types.PhaseStatus.PENDING) return true;
+            (Types.PhaseType phaseType, Types.PhaseStatus status,) = MachineViews.phaseSummary(machine, executionId, i);
+            bool waits = phaseType == Types.PhaseType.CONDITIONAL || phaseType == Types.PhaseType.CONTINUOUS;
+            if (waits && status != Types.PhaseStatus.PENDING) return true;
         }
         return false;
     }

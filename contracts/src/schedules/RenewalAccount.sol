@@ -71,7 +71,7 @@ contract RenewalAccount is ScheduleAccount {
     function renew(bytes32 original) external nonReentrant returns (bytes32 executionId) {
         uint256 gasAtEntry = gasleft();
         if (msg.data.length != 36) revert PaddedCalldata(msg.data.length);
-        if (!_mayRenew(msg.sender)) revert RenewalNotAllowed(msg.sender);
+        if (!_isOwnerOrListed(msg.sender)) revert RenewalNotAllowed(msg.sender);
         if (spending.isPaused || limits.runs == 0) revert Paused();
         Types.ExecutionView memory old = machine.getExecution(original);
         Types.WorkflowView memory workflow = machine.getWorkflow(old.workflowId);
@@ -94,14 +94,6 @@ contract RenewalAccount is ScheduleAccount {
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
     function _activate() internal override {}
-
-    function _mayRenew(address caller) private view returns (bool) {
-        address[] memory aggregators = machine.aggregators();
-        for (uint256 i = 0; i < aggregators.length; ++i) {
-            if (aggregators[i] == caller) return true;
-        }
-        return caller == owner;
-    }
 
     /// @dev Applies the operators' rule for streams. It excludes this account, so that renewals cannot keep a stream
     /// alive after its owner has stopped starting it.

@@ -13,6 +13,7 @@ import {
 } from "../interfaces/IWorkflowStateMachine.sol";
 import {GasPayments} from "../libraries/GasPayments.sol";
 import {GasPrices} from "../libraries/GasPrices.sol";
+import {MachineViews} from "../libraries/MachineViews.sol";
 
 /// @title Base contract of all schedules: an account that executes a workflow for its owner
 /// @notice A schedule holds the owner's deposit and is the initiator of its executions. It pays their fees and
@@ -78,7 +79,8 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
 
     /// @notice Emitted when the schedule starts an execution.
-    /// @param occurrence The scheduled timestamp, or the transaction hash of the event. Zero for `startNow`.
+    /// @param occurrence The scheduled timestamp, or the transaction hash of the event. Zero for `startNow`, and
+    /// the current time for `renew`.
     /// @param spent The wei that the schedule spent on gas and ether fees.
     event Started(uint256 indexed occurrence, bytes32 indexed executionId, address starter, uint256 spent);
     /// @notice Emitted when an occurrence is skipped because the previous execution, `executionId`, is still running.
@@ -174,6 +176,15 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// @dev Called on creation and on resume. Only occurrences from this point on may become due.
     function _activate() internal virtual;
 
+    function _isOwnerOrListed(address account) internal view returns (bool) {
+        if (account == owner) return true;
+        address[] memory aggregators = machine.aggregators();
+        for (uint256 i = 0; i < aggregators.length; ++i) {
+            if (aggregators[i] == account) return true;
+        }
+        return false;
+    }
+
     /// @dev Applies the overlap policy. Returns true if the occurrence is skipped because the previous execution is
     /// still running, and reverts if the policy is WAIT.
     function _isSkipped(Overlap overlap, uint256 occurrence) internal returns (bool) {
@@ -187,10 +198,10 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// retry or fallback may still follow, but only a `checkPhaseTimeout` transaction can determine that.
     function _isRunningOnTime(bytes32 executionId) internal view returns (bool) {
         if (executionId == 0) return false;
-        Types.ExecutionView memory execution = machine.getExecution(executionId);
-        if (execution.status != Types.ExecutionStatus.RUNNING) return false;
-        for (uint32 i = 0; i < execution.phaseCount; ++i) {
-            bool isResolved = execution.resolvedMask >> i & 1 == 1;
+        (bool isRunning, uint256 phaseCount, uint256 resolvedMask) = MachineViews.executionSummary(machine, executionId);
+        if (!isRunning) return false;
+        for (uint32 i = 0; i < phaseCount; ++i) {
+            bool isResolved = resolvedMask >> i & 1 == 1;
             if (!isResolved && machine.getPhaseStatus(executionId, i) == Types.PhaseStatus.TIMED_OUT) return false;
         }
         return true;
@@ -255,11 +266,11 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// @dev Times out every phase that is past its deadline, and returns true if the execution is still running.
     function _timeOutAndCheckRunning(bytes32 executionId) internal returns (bool) {
         if (executionId == 0) return false;
-        Types.ExecutionView memory execution = machine.getExecution(executionId);
-        for (uint32 i = 0; i < execution.phaseCount && execution.status == Types.ExecutionStatus.RUNNING; ++i) {
+        (bool isRunning, uint256 phaseCount,) = MachineViews.executionSummary(machine, executionId);
+        for (uint32 i = 0; i < phaseCount && isRunning; ++i) {
             if (machine.getPhaseStatus(executionId, i) != Types.PhaseStatus.TIMED_OUT) continue;
             try machine.checkPhaseTimeout(executionId, i) {
-                execution = machine.getExecution(executionId);
+                (isRunning,,) = MachineViews.executionSummary(machine, executionId);
             } catch (bytes memory errorData) {
                 // PhaseNotActive means that the phase was already timed out. Revert on any other error, because the
                 // caller could have caused it by supplying too little gas.
@@ -268,13 +279,13 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
                 }
             }
         }
-        return execution.status == Types.ExecutionStatus.RUNNING;
+        return isRunning;
     }
 
     function _prepareFee(bytes32 workflowId, bytes memory payload, address payer) private returns (uint256) {
         address vault = machine.feeVault();
         if (vault == address(0)) return 0;
-        uint32 phaseCount = uint32(machine.getWorkflowOptions(workflowId).length);
+        uint32 phaseCount = MachineViews.phaseCount(machine, workflowId);
         (address token, uint256 total) = IFeeVault(vault).quote(workflowId, address(this), payload, phaseCount);
         if (token == address(0)) {
             if (payer == address(this)) _requireDeposit(total);

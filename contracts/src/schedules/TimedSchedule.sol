@@ -4,8 +4,9 @@ pragma solidity ^0.8.30;
 import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
-import {IWorkflowStateMachine} from "../interfaces/IWorkflowStateMachine.sol";
+import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
 import {Calendar, Cron} from "../libraries/Calendar.sol";
+import {MachineViews} from "../libraries/MachineViews.sol";
 import {ScheduleAccount} from "./ScheduleAccount.sol";
 
 /// @title Schedule that executes a workflow at fixed intervals or on a cron expression
@@ -40,6 +41,14 @@ contract TimedSchedule is ScheduleAccount {
     error NeverDue();
     /// @notice No occurrence is due before `next`. Zero means that none remains.
     error NotDue(uint256 next);
+    /// @notice Only the owner and the state machine's listed aggregators may renew a stream.
+    error RenewalNotAllowed(address caller);
+    /// @notice A schedule renews only its latest execution, while every phase that has started is an open CONTINUOUS
+    /// phase. The schedule must not have ended. Wait for the execution to end, or have the owner cancel it.
+    error NotWatching(bytes32 executionId);
+    /// @notice The stream has already had an execution under the latest table of each of its operator sets. Wait for a
+    /// newer table.
+    error NoNewerTable();
 
     /// @notice Emitted when the occurrences from `first` up to, but excluding, `before` are dropped because they were
     /// not started in time.
@@ -86,6 +95,26 @@ contract TimedSchedule is ScheduleAccount {
         emit Started(0, executionId, msg.sender, fee);
     }
 
+    /// @notice Cancels the latest execution while it is only watching, starts another under a newer operator table, and
+    /// reimburses the caller's gas. An execution keeps its table, which can lose its quorum or be disabled. The chain
+    /// cannot see a lost quorum, so the schedule does not ask for a reason. It allows one renewal for each new table.
+    /// Requirements: the caller is the owner or a listed aggregator (RenewalNotAllowed); the schedule is not paused
+    /// (Paused); the execution is the latest, has no result, and has started only CONTINUOUS phases, as has the new one
+    /// (NotWatching); the new execution has a newer table (NoNewerTable); the deposit and daily limit cover the cost
+    /// (DepositTooSmall, DailyLimitReached).
+    function renew(bytes32 original) external nonReentrant returns (bytes32 executionId) {
+        uint256 gasAtEntry = gasleft();
+        if (!_isOwnerOrListed(msg.sender)) revert RenewalNotAllowed(msg.sender);
+        if (spending.isPaused) revert Paused();
+        if (original != lastExecution || limits.runs == 0 || nextAt == NEVER) revert NotWatching(original);
+        uint256 replacedTable = _requireWatching(original);
+        machine.cancelExecution(original);
+        uint256 fee;
+        (executionId, fee) = _startExecution(terms());
+        if (_requireWatching(executionId) <= replacedTable) revert NoNewerTable();
+        emit Started(block.timestamp, executionId, msg.sender, _settle(fee, gasAtEntry, msg.data[:36]));
+    }
+
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     function terms() public view returns (Terms memory) {
@@ -125,6 +154,20 @@ contract TimedSchedule is ScheduleAccount {
     function _startExecution(Terms memory config) private returns (bytes32 executionId, uint256 fee) {
         (executionId, fee) = _execute(config.creator, config.workflowName, config.payload, address(this));
         if (config.overlap != Overlap.START) lastExecution = executionId;
+    }
+
+    /// @dev Reverts if a new execution could repeat an effect of this one. Returns the timestamp of its newest table.
+    function _requireWatching(bytes32 executionId) private view returns (uint256 newest) {
+        (, uint256 phaseCount,) = MachineViews.executionSummary(machine, executionId);
+        for (uint32 i = 0; i < phaseCount; ++i) {
+            (Types.PhaseType phaseType, Types.PhaseStatus status, uint256 table) =
+                MachineViews.phaseSummary(machine, executionId, i);
+            if (status == Types.PhaseStatus.PENDING) continue;
+            if (phaseType != Types.PhaseType.CONTINUOUS || status != Types.PhaseStatus.ACTIVE) {
+                revert NotWatching(executionId);
+            }
+            if (table > newest) newest = table;
+        }
     }
 
     /// @dev Returns the occurrence to start now. If none is due, returns zero and the time of the next occurrence, if

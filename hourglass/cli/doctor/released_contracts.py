@@ -64,6 +64,11 @@ PADDED_STARTS = Flaw(
     "listed aggregator can do the same to an event schedule.",
     MOVE_SCHEDULES,
 )
+NO_RENEWALS = Flaw(
+    "Aggregators cannot move a keeper or monitor to a new operator table. If its table loses its quorum or is "
+    "disabled, nothing watches until the execution times out or its owner cancels it.",
+    MOVE_SCHEDULES,
+)
 PADDED_RELAYS = Flaw(
     "A relayer can pad its calls, and the deposit pays for the padding up to `--max-gas`. A listed relayer can also "
     "spend the whole daily limit, and so delay a feed's updates and halts.",
@@ -117,6 +122,7 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("EventSchedule", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS),
     Build("EventSchedule", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS),
     Build("EventSchedule", "dbc3f360"): (PADDED_STARTS,),
+    Build("EventSchedule", "2766dd98"): (),
     Build("ExecutionCover", "babd88a9"): (CERTAIN_CLAIMS,),
     Build("ExecutionCover", "f1ac5e8d"): (CERTAIN_CLAIMS,),
     Build("FeeVault", "570094b"): (UNCAPPED_TIP,),
@@ -141,14 +147,16 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("RemoteFixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
     Build("RemotePriceFeed", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),
     Build("RemoteWorkflowStarter", "f1ac5e8d"): (),
-    Build("Schedules", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS),
-    Build("Schedules", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS),
-    Build("Schedules", "dbc3f360"): (PADDED_STARTS,),
+    Build("Schedules", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS, NO_RENEWALS),
+    Build("Schedules", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS, NO_RENEWALS),
+    Build("Schedules", "dbc3f360"): (PADDED_STARTS, NO_RENEWALS),
+    Build("Schedules", "2766dd98"): (NO_RENEWALS,),
     Build("StreamFeeVault", "dbc3f360"): (),
     Build("StreamFeed", "f1ac5e8d"): (UNLIMITED_FEED,),
     Build("StreamMeter", "dbc3f360"): (PADDED_SETTLEMENTS,),
-    Build("TimedSchedule", "babd88a9"): (PADDED_STARTS,),
-    Build("TimedSchedule", "f1ac5e8d"): (PADDED_STARTS,),
+    Build("TimedSchedule", "babd88a9"): (PADDED_STARTS, NO_RENEWALS),
+    Build("TimedSchedule", "f1ac5e8d"): (PADDED_STARTS, NO_RENEWALS),
+    Build("TimedSchedule", "2766dd98"): (NO_RENEWALS,),
     Build("TransportedTables", "570094b"): (),
     Build("Treasury", "babd88a9"): (OLD_RESULTS,),
     Build("Treasury", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),

@@ -78,6 +78,8 @@ class ScheduleCall:
                 self._start_due_occurrence()
             case "start", (event_log,):
                 self._start_for_event(event_log)
+            case "renew", (execution_id,):
+                self._renew(ExecutionId(execution_id))
             case "restart", (execution_id,):
                 self._restart(ExecutionId(execution_id))
             case "replace", (execution_id,):
@@ -176,6 +178,35 @@ class ScheduleCall:
             self._update_schedule(limits=replace(record.limits, runs=record.limits.runs - 1))
         execution_id, fee = self._start_execution(terms.payload)
         self._log_started(found.at, execution_id, self._settle(fee))
+
+    def _renew(self, original: ExecutionId) -> None:
+        """Cancel the latest execution while it is only watching, and start another under a newer table."""
+        record = self._schedule
+        assert isinstance(record.kind, TimedScheduleState)
+        if not self._is_owner_or_aggregator:
+            raise revert_error("RenewalNotAllowed", self.progress.sender)
+        if record.is_paused:
+            raise revert_error("Paused")
+        if original != record.last_execution or not record.limits.runs or record.kind.next_at is None:
+            raise revert_error("NotWatching", original)
+        replaced_table = self._require_watching(original)
+        self.perform(self.address, CancelExecution(original))
+        execution_id, fee = self._start_execution(record.kind.schedule.payload)
+        if self._require_watching(execution_id) <= replaced_table:
+            raise revert_error("NoNewerTable")
+        self._log_started(self.progress.now, execution_id, self._settle(fee))
+
+    def _require_watching(self, execution_id: ExecutionId) -> int:
+        """Revert unless every started phase is an open CONTINUOUS phase. Return the newest table's timestamp."""
+        execution = self.progress.execution(execution_id)
+        definitions = self.progress.state.workflows[execution.workflow_id].definition.phases
+        if overdue_phases(execution, self.progress.now) or any(
+            (definitions[index].phase_type, phase.status) != (PhaseType.CONTINUOUS, PhaseStatus.ACTIVE)
+            for index, phase in execution.phases.items()
+            if phase.status is not PhaseStatus.PENDING
+        ):
+            raise revert_error("NotWatching", execution_id)
+        return max(phase.started.reference_timestamp for phase in execution.phases.values() if phase.started)
 
     def _is_running_after_timeouts(self, execution_id: ExecutionId) -> bool:
         """Mark the execution's overdue phases as timed out. Return True if the execution is still running."""
@@ -325,6 +356,8 @@ class ScheduleCall:
         total_today = amount + (record.spent_wei if record.spent_on == today else 0)
         if total_today > record.limits.per_day_wei:
             raise revert_error("DailyLimitReached", record.limits.per_day_wei, total_today)
+        if record.spent_on != today:
+            self._update_schedule(spent_before=(record.spent_on, record.spent_wei))
         self._update_schedule(spent_on=today, spent_wei=total_today)
 
     @property

@@ -77,6 +77,8 @@ class StoredSchedule:
     """The day on which the amount in `spent_wei` was spent, counted from the Unix epoch."""
     spent_wei: int = 0
     """The amount spent on the day `spent_on`, in wei."""
+    spent_before: tuple[int, int] = (0, 0)
+    """The previous day with spending, and its amount in wei."""
     last_execution: ExecutionId | None = None
     """The latest execution, tracked only if executions must not overlap."""
 

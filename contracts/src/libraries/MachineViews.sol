@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+
+/// @title Reads single fields of the state machine's views
+/// @dev The compiler's decoders for the whole structs would make `Schedules` too large to deploy under the Amsterdam
+/// fork. Word 0 of each response is the offset of the array or struct.
+library MachineViews {
+    uint256 private constant LENGTH_WORD = 1;
+    /// @dev Positions of the fields of `PhaseView`.
+    uint256 private constant TYPE_WORD = 5;
+    uint256 private constant STATUS_WORD = 6;
+    uint256 private constant TABLE_WORD = 11;
+    /// @dev Positions of the fields of `ExecutionView`.
+    uint256 private constant EXECUTION_STATUS_WORD = 5;
+    uint256 private constant PHASE_COUNT_WORD = 8;
+    uint256 private constant RESOLVED_WORD = 9;
+
+    /// @notice Returns the number of a workflow's phases.
+    function phaseCount(IWorkflowStateMachine machine, bytes32 workflowId) internal view returns (uint32) {
+        return uint32(_word(_read(machine, abi.encodeCall(machine.getWorkflowOptions, (workflowId))), LENGTH_WORD));
+    }
+
+    /// @notice Returns whether an execution is running, the number of its phases, and the mask of the resolved ones.
+    function executionSummary(IWorkflowStateMachine machine, bytes32 executionId)
+        internal
+        view
+        returns (bool isRunning, uint256 count, uint256 resolvedMask)
+    {
+        bytes memory execution = _read(machine, abi.encodeCall(machine.getExecution, (executionId)));
+        isRunning = _word(execution, EXECUTION_STATUS_WORD) == uint256(Types.ExecutionStatus.RUNNING);
+        return (isRunning, _word(execution, PHASE_COUNT_WORD), _word(execution, RESOLVED_WORD));
+    }
+
+    /// @notice Returns a phase's type, its status, and the reference timestamp of its operator table.
+    function phaseSummary(IWorkflowStateMachine machine, bytes32 executionId, uint32 index)
+        internal
+        view
+        returns (Types.PhaseType, Types.PhaseStatus, uint256)
+    {
+        bytes memory phase = _read(machine, abi.encodeCall(machine.getPhase, (executionId, index)));
+        return (
+            Types.PhaseType(_word(phase, TYPE_WORD)),
+            Types.PhaseStatus(_word(phase, STATUS_WORD)),
+            _word(phase, TABLE_WORD)
+        );
+    }
+
+    function _read(IWorkflowStateMachine machine, bytes memory data) private view returns (bytes memory) {
+        (bool success, bytes memory response) = address(machine).staticcall(data);
+        if (success) return response;
+        assembly ("memory-safe") {
+            revert(add(response, 32), mload(response))
+        }
+    }
+
+    function _word(bytes memory response, uint256 index) private pure returns (uint256 word) {
+        assembly ("memory-safe") {
+            word := mload(add(response, shl(5, add(index, 1))))
+        }
+    }
+}
