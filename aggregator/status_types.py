@@ -4,7 +4,7 @@ Stake weights are decimal strings, because they exceed the integer precision of 
 hexadecimal. Times are Unix timestamps in chain time.
 """
 
-from typing import Literal
+from typing import Literal, NotRequired
 
 from typing_extensions import TypedDict
 
@@ -152,6 +152,8 @@ class StreamStatus(TypedDict):
     health: StreamHealth
     rejected_on: list[int]
     """The chains whose verifier or feed rejects the tables of this execution and of all that overlap it."""
+    replaced: NotRequired[bool]
+    """True if the stream has stopped, but an execution under a newer table produces its values. No alert fires then."""
 
 
 class AggregatorStatus(TypedDict):

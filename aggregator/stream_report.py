@@ -69,6 +69,10 @@ def stream_statuses(
         chains = tables.chains_rejecting({table for _, table in executions}, stream)
         for status, _ in executions:
             status["rejected_on"] += chains
+        running = [table.timestamp for status, table in executions if status["health"]["state"] == "running"]
+        for status, table in executions:
+            if status["health"]["state"] in STOPPED_REASONS and table.timestamp < max(running, default=0):
+                status["replaced"] = True
     return sorted(found, key=lambda stream: STATE_ORDER.index(stream["health"]["state"]))
 
 
@@ -78,6 +82,8 @@ def stream_warnings(streams: Iterable[StreamStatus]) -> list[HourglassError]:
 
 
 def _warnings_of(stream: StreamStatus) -> Iterator[HourglassError]:
+    if stream.get("replaced"):
+        return
     subject = f"Execution {stream['execution']}"
     if chains := ", ".join(map(str, stream["rejected_on"])):
         yield HourglassError(Reason.STREAM_TABLE_REJECTED, f"{subject}: its proofs fail on chain {chains}.")
@@ -91,6 +97,8 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
     absences: Counter[tuple[str, ...]] = Counter()
     workflows, operators = set[str](), set[str]()
     for stream in streams:
+        if stream.get("replaced"):
+            continue
         health = stream["health"]
         counts = {
             Reason.STREAM_TABLE_REJECTED: int(bool(stream["rejected_on"])),
