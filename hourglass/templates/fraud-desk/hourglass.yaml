@@ -21,7 +21,7 @@ stand_ins:
 
 # On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
 # funding:
-#   schedules: {deposit: 0.5 ether} # pays for the executions, up to a daily limit that per_day changes
+#   schedules: {deposit: 10 ether} # pays for the executions, up to a daily limit that per_day changes
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release
