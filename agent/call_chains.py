@@ -51,7 +51,7 @@ class CallChains:
     source: ChainReads
     others: OtherChains
     time: ChainTime
-    """The source block's timestamp, or the time at which a tick is due if that is later."""
+    """The source block's timestamp, or the time at which a tick without a depth is due if that is later."""
     _reads: dict[int, _OtherChainReads] = field(default_factory=dict)
 
     async def open(self, chain_id: int) -> ChainReader:

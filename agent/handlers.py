@@ -76,7 +76,8 @@ class Invocation:
             at, reads = self.read_point.at, ChainReads(self.read_point, until)
             chain = ChainReader(at.block, at.time, reads)
             # A stream that does not read the source chain may keep an old source block.
-            time = max(at.time, snapshot.schedule.due_time(slot.tick)) if slot.tick else at.time
+            reads_heads = slot.tick and self.read_point.is_latest
+            time = max(at.time, snapshot.schedule.due_time(slot.tick)) if reads_heads else at.time
             chains = CallChains(slot.chain_id, reads, self.other_chains, time)
         return PerformerCall(
             definition_hash=view.definition_hash,

@@ -12,6 +12,7 @@ from agent.condition import ConditionMet, evaluate_condition
 from agent.duty import Response
 from agent.event_search import SearchCache
 from agent.handlers import Handlers, Invocation
+from agent.journal.block_log import BlockLog
 from agent.message_lanes import MessageLanes, current_ticket
 from agent.metrics import AgentMetrics
 from agent.next_tick import next_tick
@@ -30,6 +31,7 @@ from agent.signer.port import OperatorSigner, SigningHistory
 from agent.signer.queue import SigningQueue
 from agent.slot_reader import SlotReader
 from agent.stream_values import StreamCount
+from agent.tick_reads import TickReads
 from agent.timed_steps import timed_step
 from agent.tracing import AgentSpans
 from agent.verification.pipeline import ExecutionOrigin, Message, origin_of
@@ -51,6 +53,7 @@ from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.secrets.redaction import ConfinedText
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
+from hourglass.workflow.series import depth_of
 from messages.subjects import subject_of
 from messages.types import (
     SET_KEY_REVISION,
@@ -97,6 +100,7 @@ class Connections:
     workers: WorkerCheck = field(default_factory=WorkerCheck)
     other_chains: OtherChains = field(default_factory=dict)
     """The chains that local workflows may read. Releases use their creator's connections."""
+    block_log: BlockLog = field(default_factory=BlockLog)
 
 
 @dataclass(slots=True)
@@ -128,6 +132,7 @@ class NodeIO:
     )
     """The number of certified values in each recently active stream."""
     _search_cache: SearchCache = field(init=False)
+    _tick_reads: TickReads = field(init=False)
     _reports: ReportReader = field(init=False)
     _causes: CauseChecks = field(init=False)
     _creator_causes: BoundedCache[Address, CauseChecks] = field(
@@ -149,6 +154,7 @@ class NodeIO:
         self.spans = AgentSpans(self.identity.operator, self.tracer)
         self._search_cache = SearchCache(self.connections.destination_chains)
         self.signing = NodeSigning(self.connections.signer, self._queue, self.metrics, self.spans)
+        self._tick_reads = TickReads(self.connections.chain, self.connections.block_log)
         self._reports = ReportReader(self.connections.chain, self.identity.confirmations)
         self._causes = self._create_cause_checks(self.connections.chain)
 
@@ -312,12 +318,16 @@ class NodeIO:
                 point = None
                 if not snapshot.is_speculative:
                     chain = await self._chain_for(snapshot.release)
-                    point = await read_point_of(
-                        request.slot, snapshot, chain, met.held_since, identity.confirmations
-                    )
+                    if depth_of(snapshot.phase):
+                        point, snapshot = await self._tick_reads.pin(request.slot.tick, snapshot, chain)
+                    else:
+                        point = await read_point_of(
+                            request.slot, snapshot, chain, met.held_since, identity.confirmations
+                        )
                 if point is not None and snapshot.phase.is_stream:
                     on_read = partial(self.reader.streams.record_chain_read, request.slot)
-                    point = replace(point, on_read=on_read, known_header=self.reader.scanned_head)
+                    header = point.known_header or self.reader.scanned_head
+                    point = replace(point, on_read=on_read, known_header=header)
                 count = partial(self._count_values_before, request.slot)
                 others = self._other_chains_for(snapshot.release)
                 return await self.connections.handlers.run(

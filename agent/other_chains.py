@@ -3,7 +3,7 @@
 A deterministic handler reads the last block whose timestamp is not later than that of its source block. The choice
 depends only on the two chains. It is certain once a later block exists, so the read waits for that block: an operator
 cannot distinguish a halted chain from a lagging endpoint, and must not guess. A handler that makes an observation reads
-the head block.
+the head block, unless its tick has a depth.
 """
 
 from collections.abc import Mapping

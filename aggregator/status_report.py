@@ -37,6 +37,7 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.stream_health import STOPPED_REASONS
 from hourglass.workflow.alarms import UNTIL_FEATURE
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.tick_depth import DEPTH_FEATURE
 
 
 class NodeParts(Protocol):
@@ -97,7 +98,7 @@ class NodeReport:
             "open_tasks": [attempt_status async for _, attempt_status in attempt_statuses(tasks, share)],
             "streams": self.streams(),
             "refused": {reason.code: count for reason, count in node.answers.refused.items()},
-            "features": [UNTIL_FEATURE],
+            "features": [UNTIL_FEATURE, DEPTH_FEATURE],
         }
 
     def streams(self) -> list[StreamStatus]:

@@ -31,7 +31,7 @@ from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.phase_payload import PhasePayload, format_task_id, is_phase_payload, task_id_of_phase
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.series import TickValue, depth_in
 
 SERVICE = "eigenlayer.hourglass.v1.performer.PerformerService"
 EXECUTE_TASK = f"/{SERVICE}/ExecuteTask"
@@ -124,6 +124,12 @@ class GrpcPerformer(BuiltinReducers):
             raise HandlerError(
                 Reason.NOT_AHEAD,
                 "A gRPC performer needs the phase's deadline, which is unknown during speculative execution.",
+            )
+        if work.tick and depth_in(work.metadata):
+            raise HandlerError(
+                Reason.PERFORMER_UNSUITED,
+                f"Phase {work.phase_name!r} has a `depth`, but a gRPC performer does not receive the tick's block: "
+                "list the workflow under `workflows`.",
             )
         deadline = asyncio.get_running_loop().time() + timeout_s
         request = build_task_request(work)

@@ -16,6 +16,7 @@ from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
 from hourglass.workflow.series import ContinuousPlan, alarm_plan_of
 from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.tick_depth import read_delay_s
 
 MAX_EARLIER_EXECUTIONS = 64
 """The number of executions that are read. An alarm that outlasts them starts again at the first wait."""
@@ -30,6 +31,15 @@ class AlarmBackoff:
     time: int
     value: bytes
     wait_s: int
+    depth: int = 0
+
+    def release_time(self, wait_s: int, started_at: int) -> int:
+        """Return the due time from which a tick reads a state that is `wait_s` later than the previous alarm.
+
+        A tick with a depth reads an older state, but none from before its attempt's start.
+        """
+        time = self.time + wait_s
+        return time if time <= started_at else time + read_delay_s(self.depth)
 
     def wait_for(self, alarm: StreamValue) -> int:
         """Return the seconds after the previous alarm from which this alarm may end the stream."""
@@ -57,7 +67,7 @@ def find_alarm_backoff(
     alarms = list(_recent_alarms(history, execution, index))[::-1]
     if not alarms:
         return None
-    return AlarmBackoff(alarms[-1].time, alarms[-1].value, _wait_after(alarms, plan))
+    return AlarmBackoff(alarms[-1].time, alarms[-1].value, _wait_after(alarms, plan), plan.depth)
 
 
 def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
@@ -66,7 +76,9 @@ def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
     for earlier, later in pairwise(alarms):
         late_s = later.time - earlier.time - wait_s
         # An action that outlasts the wait delays the next execution, whose first value then repeats the alarm.
-        is_prompt = later.is_first_value or late_s <= plan.interval_s + REPEAT_SLACK_S
+        is_prompt = (
+            later.is_first_value or late_s <= plan.interval_s + read_delay_s(plan.depth) + REPEAT_SLACK_S
+        )
         is_repeated = later.work == earlier.work and late_s >= 0 and is_prompt
         wait_s = min(2 * wait_s, plan.max_backoff_s) if is_repeated else first_s
     return wait_s

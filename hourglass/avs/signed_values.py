@@ -100,6 +100,8 @@ class SignedValue:
     claim: Claim
     table: AnyTable
     signers: tuple[Address, ...]
+    orphaned_block: bytes | None = None
+    """The hash of the block that a tick's signers read, if a reorg has removed that block."""
 
     @property
     def excuse(self) -> str | None:
@@ -114,7 +116,7 @@ class SignedValue:
             return f"its signers have less than the threshold of {threshold / 100:g}% of the stake"
         if claim.is_confirmed:
             return "the report repeats the source chain's result"
-        return find_excuse(claim.kind, claim.phase)
+        return find_excuse(claim.kind, claim.phase, self.orphaned_block)
 
     def with_liable_signers(self) -> "SignedValue":
         """Return the signature that a ruling on this value is about: for an alarm, that of its tick if it is valid.

@@ -13,13 +13,13 @@ from itertools import islice, pairwise
 from math import ceil
 from operator import attrgetter
 from statistics import median_low
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.events import MAX_REWIND_BLOCKS
-from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber
+from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber, ChainTime
 
 MIN_BLOCK_S = 0.1
 """Lower bound on the block time used in conversions. A development chain can mine thousands of blocks per second."""
@@ -33,6 +33,13 @@ Block timestamps are whole seconds, so measuring a block time below one second t
 """
 INTERPOLATIONS = 8
 """Number of interpolation steps in a block search before the search falls back to bisection."""
+
+
+class DatedBlock(NamedTuple):
+    """A block's number and timestamp."""
+
+    number: BlockNumber
+    timestamp: ChainTime
 
 
 class HeaderSource(Protocol):
@@ -114,6 +121,13 @@ async def first_block_since(chain: HeaderSource, last: Block, timestamp: int, fl
         # slower.
         needed = (early.timestamp - timestamp + 1) / max(MIN_BLOCK_S, _mean_block_time_s(early, last))
         step = min(8 * (last.number - early.number), max(1, ceil(needed)) + SAMPLE_BLOCKS // 10)
+    return await first_block_between(chain, early, late, timestamp)
+
+
+async def first_block_between(
+    chain: HeaderSource, early: Block | DatedBlock, late: Block | DatedBlock, timestamp: int
+) -> BlockNumber:
+    """Return the first block after `early` whose timestamp is at least `timestamp`, or `late`. Raises ChainError."""
     guesses = 0
     while (blocks := late.number - early.number) > 1:
         step = blocks // 2

@@ -74,6 +74,11 @@ class EventReader:
         found = await self.calls.request("eth_getBlockByNumber", hex(number), False)
         return None if found is None else self.calls.decode(decoding.decode_block, found)
 
+    async def block_by_hash(self, block_hash: bytes) -> Block | None:
+        """Return the block with this hash, which may be orphaned, or None if the endpoint does not have it."""
+        found = await self.calls.request("eth_getBlockByHash", "0x" + block_hash.hex(), False)
+        return None if found is None else self.calls.decode(decoding.decode_block, found)
+
     async def finalized_block_number(self) -> BlockNumber:
         """Return the number of the latest finalized block."""
         return (

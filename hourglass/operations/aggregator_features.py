@@ -8,7 +8,8 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.alarms import UNTIL_FEATURE
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
-from hourglass.workflow.series import alarm_plan_of
+from hourglass.workflow.series import alarm_plan_of, depth_of
+from hourglass.workflow.tick_depth import DEPTH_FEATURE, read_delay_s
 
 RULE = "unchecked_aggregators"
 
@@ -16,7 +17,7 @@ RULE = "unchecked_aggregators"
 async def check_aggregators(network: NetworkConfig, definition: WorkflowDefinition) -> list[Finding]:
     """Return a warning if the workflow needs a feature, and some aggregators could not be asked about it.
 
-    Raises ConfigError if an aggregator lacks the feature.
+    An aggregator that ignores a `depth` also gets a warning. Raises ConfigError if an aggregator would ignore alarms.
     """
     streams = [phase.name for phase in definition.phases if alarm_plan_of(phase)]
     if not streams:
@@ -24,12 +25,24 @@ async def check_aggregators(network: NetworkConfig, definition: WorkflowDefiniti
     token, urls = read_access_token(network), network.aggregators
     statuses = await asyncio.gather(*(asyncio.to_thread(fetch_status, url, token) for url in urls))
     danger = f"Aggregators of release 0.6.0 or earlier would ignore the alarms of phase {streams[0]!r}"
+    depth = max(depth_of(phase) for phase in definition.phases if alarm_plan_of(phase))
+    findings = []
     for url, status in zip(urls, statuses, strict=True):
         features = (status or {}).get("features")
         if status is not None and not (isinstance(features, list) and UNTIL_FEATURE in features):
             raise invalid_config_error(f"{danger}, and {url} is one of them: ask its operator to upgrade.")
+        if depth and isinstance(features, list) and DEPTH_FEATURE not in features:
+            text = (
+                f"The aggregator {url} runs release 0.7.0, which ignores `depth`. It gives an action up to "
+                f"{read_delay_s(depth)} s less to take effect before the same alarm acts again: ask its operator to "
+                "upgrade."
+            )
+            findings.append(Finding(Severity.WARNING, "outdated_aggregator", text))
     silent = [url for url, status in zip(urls, statuses, strict=True) if status is None]
     if urls and not silent:
-        return []
+        return findings
     cause = f"{', '.join(silent)} returned no status" if urls else "the network file has no `aggregators`"
-    return [Finding(Severity.WARNING, RULE, f"{danger}, and {cause}: ask the AVS which release they run.")]
+    return [
+        *findings,
+        Finding(Severity.WARNING, RULE, f"{danger}, and {cause}: ask the AVS which release they run."),
+    ]

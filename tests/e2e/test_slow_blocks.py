@@ -91,6 +91,9 @@ async def test_template_services_miss_no_tick_and_deliver_with_slow_blocks(tmp_p
     projects = []
     for template in ("security-monitor", "price-oracle"):
         assert run("new", template, "--template", template, cwd=tmp_path).returncode == 0
+        # The chain changes its block time under the running monitor, which a depth does not follow.
+        source = tmp_path / template / "workflow.py"
+        source.write_text(source.read_text("utf-8").replace(", depth=3", ""), "utf-8")
         projects.append(LocalProject(tmp_path / template, lambda _: None))
     specs = tuple(spec for project in projects for spec in project.specs)
 

@@ -51,7 +51,7 @@ def network_with(*urls: str) -> NetworkConfig:
 
 @on_virtual_time_with_http
 async def test_an_aggregator_that_would_ignore_alarms_prevents_the_registration() -> None:
-    definition = keeper().compile()
+    definition = keeper(depth=3).compile()
     async with (
         memory_network(keeper()) as network,
         serve_mock(lambda: lambda _: httpx.Response(200, json={"open_phases": []})) as old,
@@ -65,3 +65,10 @@ async def test_an_aggregator_that_would_ignore_alarms_prevents_the_registration(
         for unknown in (network_with(), network_with(current, private)):
             (warning,) = await check_aggregators(unknown, definition)
             assert warning.rule == "unchecked_aggregators"
+
+
+async def test_an_aggregator_that_ignores_the_depth_gets_a_warning() -> None:
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json={"features": ["until"]})) as old:
+        assert await check_aggregators(network_with(old), keeper().compile()) == []
+        (warning,) = await check_aggregators(network_with(old), keeper(depth=3).compile())
+    assert warning.rule == "outdated_aggregator"

@@ -8,6 +8,7 @@ import typer
 from agent.bus_identity import resolve_bus_config
 from agent.config import AgentConfig
 from agent.handlers import Handlers
+from agent.journal.block_log import BlockLog, block_log_of
 from agent.node import AgentNode
 from agent.node import run as run_agent
 from agent.node_io import Connections
@@ -101,5 +102,23 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         handlers = Handlers(performer, config.handler_timeout_s, files, releases)
         watched = WatchedChains(deliveries, remotes)
         workers = await WorkerCheck.start(config, has_waiver=waiver is not None)
-        connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators, workers, others)
+        connections = Connections(
+            chain,
+            bus,
+            signer,
+            handlers,
+            mailbox,
+            watched,
+            initiators,
+            workers,
+            others,
+            _open_block_log(config),
+        )
         await run_agent(config, connections, ready, stop.requested)
+
+
+def _open_block_log(config: AgentConfig) -> BlockLog:
+    """Keep the log beside the journal. With a remote signer, the agent's only storage is the folder of its releases."""
+    if config.journal is not None:
+        return BlockLog(block_log_of(config.journal))
+    return BlockLog(None if config.releases is None else block_log_of(config.releases.directory / "ticks"))

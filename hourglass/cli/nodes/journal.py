@@ -5,13 +5,14 @@ from typing import Annotated
 
 import typer
 
+from agent.journal.block_log import block_log_of, read_logged_blocks
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
 from hourglass.cli.common.arguments import parse_address_argument, read_file
 from hourglass.cli.common.key_files import write_private_file
-from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.common.timestamps import format_timestamp
+from hourglass.common.timestamps import MAX_TIMESTAMP, format_timestamp
 from hourglass.settings.usage_errors import invalid_config_error
 
 SQLITE_HEADER = b"SQLite format 3\0"
@@ -27,8 +28,23 @@ OperatorOption = Annotated[str, typer.Option("--operator", help="The operator's 
 
 
 @app.command(name="show")
-def show_(journal: JournalPath, output: Output = Format.table) -> None:
+def show_(
+    journal: JournalPath,
+    read_time: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            max=MAX_TIMESTAMP,
+            help="Instead, list the blocks that ticks read for this Unix time, the `read time` of `evidence signers`. "
+            "The agent may keep running.",
+        ),
+    ] = None,
+    output: Output = Format.table,
+) -> None:
     """Show the number of signatures in a journal, and the time from which its history is complete."""
+    if read_time is not None:
+        _show_blocks(block_log_of(journal), read_time, output)
+        return
     _require_journal(journal)
     with Journal.open(journal) as opened:
         with show_progress("Reading the journal"):
@@ -80,6 +96,14 @@ def import_(journal: JournalPath, file: InterchangeFile, output: Output = Format
                 "vouches from": format_timestamp(opened.watermark),
             },
         )
+
+
+def _show_blocks(path: Path, time: int, output: Format) -> None:
+    rows = [
+        {"block": block.number, "hash": "0x" + block.hash.hex(), "time": format_timestamp(block.time)}
+        for block in read_logged_blocks(path, time)
+    ]
+    print_rows(output, "Blocks" if rows else "The log has no block for this time.", rows)
 
 
 def _require_journal(journal: Path) -> None:

@@ -14,7 +14,8 @@ async def play(chain: LocalChain) -> None:
     for duration_s in (10, 7 * 86_400, 10):
         await chain.send(TARGET, "open(uint256)", duration_s, sender=1)
     await asyncio.sleep(2)
-    await chain.rpc.request("evm_increaseTime", 55)  # skip most of the wait for the next check
-    await chain.rpc.request("evm_mine")
+    for skipped_s in (10, 100):  # until the auctions end, and until a check has reached that block
+        await chain.rpc.request("evm_increaseTime", skipped_s)
+        await chain.rpc.request("evm_mine")
     closed = await chain.until(TARGET, "closedCount()(uint256)")
     chain.say(f"[bold]The keeper has closed {closed} auctions[/bold] with one call of performUpkeep.")

@@ -7,7 +7,7 @@ keeper = Workflow("service-name")
 
 
 @keeper.continuous(
-    operator_set=1, threshold="66.67%", interval="1m", timeout="2d", until=True, tolerance="exact"
+    operator_set=1, threshold="66.67%", interval="1m", timeout="2d", until=True, tolerance="exact", depth=3
 )
 async def due(ctx: Context) -> bool:
     """Check every minute, without gas. True ends the stream."""

@@ -21,10 +21,12 @@ async def play(chain: LocalChain) -> None:
     await chain.send(VAULT, "withdraw(uint256)", ETHER, sender=1)
     await asyncio.sleep(3)
     chain.say("A thief exploits a bug and takes 5 ether every second.")
+    await chain.send(VAULT, "withdraw(uint256)", 5 * ETHER, sender=2)
+    await chain.rpc.request("evm_increaseTime", 42)  # skip the wait until that block is deep enough
     try:
         while True:
-            await chain.send(VAULT, "withdraw(uint256)", 5 * ETHER, sender=2)
             await asyncio.sleep(1)
+            await chain.send(VAULT, "withdraw(uint256)", 5 * ETHER, sender=2)
     except ContractError:
         left = int(await chain.rpc.request("eth_getBalance", str(VAULT), "latest"), 16) // ETHER
         chain.say(f"The thief's next try fails: the vault is paused. [bold]{left} ether are safe.[/bold]")

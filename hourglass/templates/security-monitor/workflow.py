@@ -9,10 +9,10 @@ TOLERATED = 10**16  # the shortfall in wei that raises no alarm, to allow for ro
 guard = Workflow("service-name")
 
 
-# Two checks per block let the pause land in the block after a theft. Each execution costs gas, so it runs
-# for five days. Weekly operator tables must then last over twelve days: see README.md.
+# Operators check each Ethereum block twice, once it is three blocks deep. Each execution costs gas, so it
+# runs for five days. Weekly operator tables must then last over twelve days: see README.md.
 @guard.continuous(
-    operator_set=1, threshold="66.67%", interval="6s", timeout="5d", until=True, tolerance="exact"
+    operator_set=1, threshold="66.67%", interval="6s", timeout="5d", until=True, tolerance="exact", depth=3
 )
 async def is_short(ctx: Context) -> bool:
     """Return True if the vault is running and holds less than it owes. True ends the stream."""

@@ -22,7 +22,8 @@ async def play(chain: LocalChain) -> None:
     chain.say("A treasury has 1,000 coins in the vault Bold. The vault Steady earns four times as much.")
     await asyncio.sleep(2)
     chain.say("A day passes.")
-    await chain.rpc.request("evm_increaseTime", 86_400)
-    await chain.rpc.request("evm_mine")
+    for skipped_s in (86_400, 3_660):  # the day, and the time until a check has reached its last block
+        await chain.rpc.request("evm_increaseTime", skipped_s)
+        await chain.rpc.request("evm_mine")
     coins = await chain.until(STEADY, HELD, TREASURY)
     chain.say(f"[bold]{coins:,} coins are in Steady now.[/bold]")

@@ -1,0 +1,64 @@
+"""Shows an arbiter which block a tick read, and checks a signer's defence that it read an orphaned block."""
+
+from dataclasses import replace
+
+from hourglass.avs.signed_values import Claim, SignedValue
+from hourglass.chain.block_time import DatedBlock, require_block
+from hourglass.chain.port import Block, Chain
+from hourglass.chain.tick_blocks import TickBlock, TickBlockFinder
+from hourglass.errors import ChainError, RefusedError
+from hourglass.reasons import Reason
+from hourglass.workflow.series import decode_continuous_metadata, depth_of
+from hourglass.workflow.tick_clock import LEAD_S
+from hourglass.workflow.tick_depth import read_delay_s
+
+
+async def find_tick_block(chain: Chain, claim: Claim) -> TickBlock | str | None:
+    """Return a tick's canonical block, or the reason why it is unknown. Return None if the value is not a tick.
+
+    Forgers choose the tick's time, so a failed search must not prevent a ruling.
+    """
+    if claim.time is None or claim.phase is None:
+        return None
+    if not (depth := depth_of(claim.phase)):
+        return (
+            "The phase has no depth, so each signer read its own head block, which a reorg may have removed."
+        )
+    try:
+        view = await chain.phase(claim.execution_id, claim.phase_index)
+        if view is None or not view.started_at <= claim.time <= view.deadline:
+            return "The tick's time is outside the phase's latest attempt on this chain."
+        start, head = DatedBlock(view.started_block, view.started_at), DatedBlock(view.block, view.as_of)
+        return await TickBlockFinder(chain).find(start, head, claim.time, depth)
+    except ChainError as error:
+        return str(error)
+
+
+async def with_orphaned_block(chain: Chain, signed: SignedValue, cited: Block) -> SignedValue:
+    """Return the value with the block that its signers cite, which excuses them.
+
+    Raises ChainError, or RefusedError unless the block is orphaned and the tick could have read it.
+    """
+    claim = signed.claim
+    if claim.time is None or claim.phase is None:
+        raise RefusedError(
+            Reason.EVIDENCE_VOID, f"Only a tick or an alarm has such a block, not this {claim.kind}."
+        )
+    if (await require_block(chain, cited.number)).hash == cited.hash:
+        raise RefusedError(
+            Reason.EVIDENCE_VOID, f"Block {cited.number} is canonical: judge the value by its state."
+        )
+    plan, found = decode_continuous_metadata(claim.phase.metadata), await find_tick_block(chain, claim)
+    earliest = claim.time - read_delay_s(plan.depth) - LEAD_S
+    latest = (
+        found.read_time
+        if isinstance(found, TickBlock)
+        else claim.time + (0 if plan.depth else plan.interval_s)
+    )
+    if not earliest <= cited.timestamp <= latest:
+        raise RefusedError(
+            Reason.EVIDENCE_VOID,
+            f"The orphaned block has the timestamp {cited.timestamp}, but the tick read a block from {earliest} to "
+            f"{latest}.",
+        )
+    return replace(signed, orphaned_block=cited.hash)

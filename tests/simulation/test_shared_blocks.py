@@ -1,0 +1,122 @@
+"""Production nodes read the same block in a tick with a depth, and an arbiter finds that block."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from simulation.keeper_network import CONSUMER, QUORUM, Run, now, simulate
+from simulation.unequal_network import SET
+from waiting import on_virtual_time
+
+from hourglass import Context, Workflow, found
+from hourglass.avs.offences import Kind
+from hourglass.avs.signed_values import Claim, SignedValue
+from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
+from hourglass.errors import RefusedError
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.network import memory_network
+from messages.types import Refusal
+
+
+def watch(
+    is_short: Callable[[int], bool],
+    seconds: int,
+    lag: int = 0,
+    script: Any = None,
+    repeats: bool = False,
+    depth: int = 3,
+) -> tuple[Run, dict[int, set[int]]]:
+    """Run a monitor of which two endpoints lag. Also return the loop times of the blocks that each tick read."""
+    workflow, runs, reads = Workflow("monitor"), list[Run](), dict[int, set[int]]()
+
+    @workflow.continuous(**QUORUM, interval="12s", until=True, tolerance="exact", depth=depth)
+    async def check(ctx: Context) -> bool:
+        time = round(ctx.chain.time - runs[0].network.epoch)
+        reads.setdefault(ctx.tick, set()).add(time)
+        return is_short(time)
+
+    @workflow.conditional(**QUORUM, when=found(check), deliver_to=CONSUMER)
+    async def pause(ctx: Context) -> bool:
+        return True
+
+    async def begin(run: Run) -> None:
+        runs.append(run)
+        for agent, skew_s in zip(run.network.agents[3:], (-0.8, 0.8), strict=True):
+            agent.chain.lag = lag
+            agent.chain.epoch += skew_s
+        if script:
+            await script(run)
+
+    if repeats:
+        workflow.every("12s")
+    return simulate(workflow, seconds, begin), reads
+
+
+@pytest.mark.parametrize("lag", [1, 2])
+def test_a_shortfall_of_one_block_is_seen_despite_lagging_endpoints_and_wrong_clocks(lag: int) -> None:
+    run, reads = watch(lambda time: time == 36, 90, lag)
+    assert run.times("Delivered") == [84]
+    assert {len(blocks) for blocks in reads.values()} == {1}
+
+
+def test_endpoints_that_lag_too_far_refuse_until_they_catch_up() -> None:
+    async def catch_up(run: Run) -> None:
+        await asyncio.sleep(83.5)
+        assert "endpoint_lags" in {refusal.reason_code for refusal in run.messages(Refusal)}
+        for agent in run.network.agents:
+            agent.chain.lag = 0
+
+    run, reads = watch(lambda _: False, 90, 3, catch_up)
+    assert {60, 84} & set(run.tick_times) == {84}
+    assert {len(blocks) for blocks in reads.values()} == {1}
+
+
+def test_an_alarm_does_not_act_again_from_a_block_before_its_late_effect() -> None:
+    """The alarm of time 12 takes effect just within the minute that the backoff grants."""
+    run, _ = watch(lambda time: time < 72, 126, repeats=True)
+    assert (run.times("Delivered"), len(run.executions)) == ([24], 2)
+
+
+@pytest.mark.parametrize("depth", [0, 3])
+def test_only_an_orphaned_block_that_fits_the_tick_excuses_its_signers(depth: int) -> None:
+    async def judge(run: Run) -> None:
+        await asyncio.sleep(74 - now())
+        chain, execution = MemoryChain(run.network.ledger), run.executions[0].execution_id
+        view, phase = await chain.phase(execution, 0), run.workflow.compile().phases[0]
+        table = await chain.operator_table(SET, view.reference_timestamp)
+        claim = Claim(Kind.ALARM, execution, 0, b"", SET, 6_667, b"", phase, time=run.result.time)
+        signed = SignedValue(claim, table, tuple(operator.address for operator in table.operators))
+        short, shown = await chain.block(view.started_block + 1), await find_tick_block(chain, claim)
+        assert shown.header == short if depth else isinstance(shown, str)
+        assert isinstance(await find_tick_block(chain, replace(claim, time=view.deadline)), str)
+
+        orphan = replace(short, hash=b"\x0f" * 32)
+        assert signed.excuse is None
+        assert orphan.hash.hex() in (await with_orphaned_block(chain, signed, orphan)).excuse
+        for unfit in (
+            short,
+            *(replace(orphan, timestamp=claim.time + off) for off in ((-97, -35) if depth else (-61, 13))),
+        ):
+            with pytest.raises(RefusedError):
+                await with_orphaned_block(chain, signed, unfit)
+
+    watch(lambda time: time >= 24, 0, script=judge, depth=depth)
+
+
+@on_virtual_time
+async def test_another_chain_is_read_at_the_time_of_the_ticks_block() -> None:
+    workflow, times = Workflow("bridge", chains=[8453]), set()
+
+    @workflow.continuous(**QUORUM, interval="1m", until=True, tolerance="exact", depth=3)
+    async def check(ctx: Context) -> bool:
+        times.add((ctx.tick, (await ctx.chain.on(8453)).time - ctx.chain.time))
+        return ctx.tick == 2
+
+    async with memory_network(workflow, chains={8453: {}}) as network:
+        execution = await network.execute()
+        await network.streamed(execution, check)
+        network.ledger.advance(60)
+        assert await network.result(execution, check)
+    assert times == {(1, 0), (2, 0)}
