@@ -698,7 +698,7 @@ class Reason(Enum):
         "state_unavailable", Fault.OPERATOR,
         "The chain endpoint no longer has the state that the handler reads.",
         "A phase reads state at a fixed block, and many RPC endpoints keep state for only the last 128 blocks.",
-        "Use an archive node, or move the read to a phase that starts later.",
+        "Add an archive endpoint to that chain's `fallback_rpc_urls`. With a `quorum`, that many need the state.",
     )
     BLOCK_REPLACED = (
         "block_replaced", Fault.NOBODY,

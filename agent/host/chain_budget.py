@@ -99,14 +99,24 @@ class BudgetedRpc:
 
 
 async def open_budgeted_rpc(
-    config: ConnectionConfig, requests_per_s: float, stack: AsyncExitStack, checks_chain_id: bool = False
+    config: ConnectionConfig,
+    requests_per_s: float,
+    stack: AsyncExitStack,
+    checks_chain_id: bool = False,
+    archive: ConnectionConfig | None = None,
 ) -> BudgetedRpc:
     """Open the endpoints without sending a request. Raises ChainError if an endpoint's headers cannot be read."""
     budget = ChainBudget(requests_per_s)
     try:
         async with AsyncExitStack() as opened:
             rpc = await open_endpoints(
-                config, opened, lazy=True, votes_on_head=True, budget=budget, always_pooled=checks_chain_id
+                config,
+                opened,
+                lazy=True,
+                votes_on_head=True,
+                budget=budget,
+                always_pooled=checks_chain_id,
+                archive=archive,
             )
             stack.push_async_exit(opened.pop_all())
     except ConfigError as error:

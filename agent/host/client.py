@@ -89,7 +89,7 @@ class Host:
         self._request_log = RequestLog(name)
 
     def _describe(self) -> HostStart:
-        chains = self._settings.chain, *self._settings.other_chains
+        chains = self._settings.chain, self._settings.archive, *self._settings.other_chains
         headers = [endpoint.headers for chain in chains if chain is not None for endpoint in chain.endpoints]
         return HostStart(
             settings=self._settings,

@@ -29,6 +29,7 @@ class HostSettings(StrictModel):
     egress: EgressConfig = EgressConfig()
     private_mirrors: tuple[str, ...] = ()
     chain: ConnectionConfig | None = None
+    archive: ConnectionConfig | None = None
     other_chains: tuple[ConnectionConfig, ...] = ()
     chain_reads_per_second: float = 0.0
 

@@ -84,9 +84,10 @@ class Service:
             chain = self._settings.chain if other_chain is None else others[other_chain]
             rate = self._settings.chain_reads_per_second
             assert chain is not None, "the agent sends RPC requests only to a host that has endpoints"
+            archive = self._settings.archive if other_chain is None else None
             # Opening never suspends, so no other call can open the connection meanwhile.
             self._rpcs[other_chain] = await open_budgeted_rpc(
-                chain, rate, self._endpoints, other_chain is not None
+                chain, rate, self._endpoints, other_chain is not None, archive
             )
         return json.dumps(await self._rpcs[other_chain].request(method, *json.loads(parameters)))
 

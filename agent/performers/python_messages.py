@@ -226,6 +226,7 @@ class LoadedWorkflow(StrictModel):
         ],
         Field(max_length=MAX_PHASES),
     ]
+    only_observes: Annotated[bool, Field(strict=True)] = False
     has_stream: Annotated[bool, Field(strict=True)] = False
     hosts: tuple[str, ...] = ()
     secrets: tuple[str, ...] = ()

@@ -146,6 +146,8 @@ def describe_workflow(workflow: Workflow, release: bytes | None = None) -> Messa
         "definition": None if definition is None else definition_hash(definition),
         "plain_definition": None if plain is None else definition_hash(plain),
         "has_stream": definition is not None and any(phase.is_stream for phase in definition.phases),
+        "only_observes": definition is not None
+        and all(PLANS[phase.phase_type].observes for phase in definition.phases),
         "hosts": workflow.hosts,
         "secrets": workflow.secrets,
         "chains": workflow.chains,

@@ -85,6 +85,7 @@ class CreatorReleases:
                 self._tasks.create_task(AnnouncementFollower(self._state).run())
                 self._tasks.create_task(self._follow_policy())
                 self._tasks.create_task(self._folder.run())
+                self._tasks.create_task(self._state.depths.run(self.other_chains, self._state.wake))
         finally:
             self._state.installer.close()
             await self._close_retired()
@@ -132,6 +133,7 @@ class CreatorReleases:
                 self._stop_jobs()
                 record_decisions(self._state)
                 self._state.read_secrets()
+                self._state.depths.retain(self._state.announced)
                 self._preparer.start_background_jobs()
                 self._advertise()
                 if not any(job.is_outdated for job in self._state.jobs):

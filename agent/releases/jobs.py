@@ -28,6 +28,11 @@ class LoadedCode(Performer, Protocol):
         """The definitions to which the release's workflows compile."""
         ...
 
+    @property
+    def pinned_chains(self) -> frozenset[int]:
+        """The declared chains that a handler may read at a fixed block."""
+        ...
+
 
 class Runtime(Protocol):
     """Downloads and starts one creator's releases, using that creator's settings."""
@@ -75,6 +80,8 @@ class Sources:
     chain: EvmChain | None = None
     """The agent's chain client. Each creator gets a copy that sends its requests through the creator's host."""
     other_chains: tuple[AgentChainConfig, ...] = ()
+    confirmations: int = 0
+    """The source chain's confirmations, for which deterministic handlers wait."""
 
     @property
     def chain_ids(self) -> set[int]:

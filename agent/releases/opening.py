@@ -57,6 +57,6 @@ async def follow_releases(
         other_chains=config.chains,
         waiver=waiver,
     )
-    sources = Sources(contract, head_time, runtime, chain, config.chains)
+    sources = Sources(contract, head_time, runtime, chain, config.chains, config.chain.confirmations)
     async with ReleaseManager.open(config.releases, sources, changed_settings) as manager:
         yield manager

@@ -89,6 +89,8 @@ class Preparer:
             async with runtime.start(installation, protected_paths(self._state.shared)) as code:
                 self._state.update(job.digest, loaded_in=runtime.fingerprint)
                 job.code = code
+                if declared := self._state.records[job.digest].chains:
+                    self._state.depths.require(job.digest, code.pinned_chains.intersection(declared))
                 self._state.update(job.digest, has_loaded=True, failure=None)
                 self._keep_accepted(job)
                 self._state.update(

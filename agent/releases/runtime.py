@@ -102,6 +102,7 @@ class ConfinedRuntime(Downloader):
             egress=config.egress,
             private_mirrors=config.private_mirrors,
             chain=chain,
+            archive=None if chain is None else chain.archive,
             other_chains=other_chains,
             chain_reads_per_second=config.limits.chain_reads_per_second,
         )

@@ -16,6 +16,7 @@ from agent.releases.jobs import Job, Runtime, Sources
 from agent.releases.policy import Decision, Record
 from agent.releases.port import ReleaseReport
 from agent.releases.retries import Retries
+from agent.releases.state_depth import StateDepths
 from hourglass.chain.releases import Announcement
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
@@ -53,6 +54,9 @@ class CreatorState:
         """The decisions of the operator's commands. `listings` has those in the settings."""
         self.unsaved_history: list[str] = []
         self.missing_secrets: dict[bytes, tuple[str, ...]] = {}
+        self.depths = StateDepths(
+            sources.chain, sources.confirmations, [other.chain_id for other in sources.other_chains]
+        )
         self.jobs: list[Job] = []
         self.retries = Retries()
         self.unchecked: set[bytes] = set()
@@ -78,7 +82,7 @@ class CreatorState:
         return [
             ReleaseReport(
                 announcement,
-                self.state_of(digest),
+                self.depths.reported(digest, self.state_of(digest)),
                 self.announced[previous[digest]] if digest in previous else None,
                 self.records[digest].decision,
                 self.records[digest].decided_at,
@@ -88,7 +92,7 @@ class CreatorState:
 
     def states(self) -> dict[bytes, ReleaseState]:
         """Return the state of each announced release, latest first."""
-        return {digest: self.state_of(digest) for digest in self.announced}
+        return {digest: self.depths.reported(digest, self.state_of(digest)) for digest in self.announced}
 
     async def read_decisions(self, announced: Collection[bytes] = ()) -> None:
         """Read the decisions on all known releases and on newly `announced` ones, and copy them to the records.

@@ -127,7 +127,9 @@ class EvmChain:
         """
         address, machine = Address.parse(config.state_machine), load_contract("WorkflowStateMachine")
         async with AsyncExitStack() as stack:
-            rpc = await open_endpoints(config, stack, monotonic=monotonic, votes_on_head=votes_on_head)
+            rpc = await open_endpoints(
+                config, stack, monotonic=monotonic, votes_on_head=votes_on_head, archive=config.archive
+            )
             calls = ContractCalls(rpc, ChainId(config.chain_id), address, machine)
             await calls.check_chain_id()
             await _check_state_machine(calls)

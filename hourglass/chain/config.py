@@ -41,8 +41,8 @@ class EigenLayerConfig(StrictModel):
     """Access to EigenLayer's core contracts, from which nodes rebuild operator tables."""
 
     rpc_url: str | None = None
-    """RPC endpoint of the chain that holds the stake (Ethereum). It must serve historical state for the last few days.
-    Default: `chain.rpc_url`.
+    """RPC endpoint of the chain that holds the stake (Ethereum). A node needs 14 days of its state. If the state
+    machine is on that chain too, the state that `chain.rpc_url` has pruned is also read here. Default: `chain.rpc_url`.
     """
     rpc_headers: HeadersConfig | None = None
     """HTTP headers that this endpoint requires."""
@@ -173,6 +173,11 @@ class ConnectionConfig(StrictModel):
             return LagLimit(self.max_lag_blocks, 0.0)
         return LagLimit() if self.max_lag_s is None else LagLimit(1, self.max_lag_s)
 
+    @property
+    def archive(self) -> "ConnectionConfig | None":
+        """Further endpoints for old state. They may serve another chain, so check their chain ID."""
+        return None
+
     def format_setting_name(self, name: str) -> str:
         """Format a setting's name for use in an error message."""
         return f"`chain.{name}`"
@@ -239,6 +244,13 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
     reimbursements in ether are subtracted. At the limit, the node sends no new transactions (`spend_capped`) until
     earlier costs are 24 hours old. Default: no limit.
     """
+
+    @property
+    def archive(self) -> ConnectionConfig | None:
+        """The endpoints in `eigenlayer`, unless their quorum is weaker than this chain's."""
+        if self.eigenlayer is None or self.eigenlayer.quorum < self.quorum:
+            return None
+        return self.eigenlayer.to_connection_config(self.chain_id, self.request_timeout_s)
 
 
 def _validate_url(url: str) -> str:

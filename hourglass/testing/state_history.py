@@ -20,8 +20,8 @@ class StateHistory:
     """The stored states of an anvil that was started with `UNLIMITED_HISTORY`."""
 
     chain: Anvil
-    kept_blocks: set[int] = field(default_factory=set)
-    """The numbers of the blocks whose state is never deleted."""
+    kept_blocks: set[int] = field(default_factory=lambda: {1})
+    """The numbers of the blocks whose state is never deleted. The probe for an archive reads block 1."""
     _next_block: int = 0
 
     async def prune(self) -> None:

@@ -6,6 +6,7 @@ from contextvars import ContextVar
 from functools import partial
 
 from hourglass.chain.config import ConnectionConfig, EndpointConfig
+from hourglass.chain.endpoints.archive import ArchiveFallback
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.new_blocks import HeadNotifier, Subscription
 from hourglass.chain.endpoints.rpc import ResponseBudget, RpcConnection, RpcRefusedError
@@ -53,6 +54,7 @@ async def open_endpoints(
     votes_on_head: bool = False,
     budget: ResponseBudget | None = None,
     always_pooled: bool = False,
+    archive: ConnectionConfig | None = None,
 ) -> RpcConnection:
     """Open the connection to a source or destination chain: one endpoint, or several with failover and a quorum.
 
@@ -64,6 +66,7 @@ async def open_endpoints(
         votes_on_head: Also require the endpoint quorum for the head block. Used by agents.
         budget: Limits the responses of a connection that serves untrusted requests.
         always_pooled: Put even a single endpoint in a pool, which verifies the chain ID before it uses the endpoint.
+        archive: Endpoints for the state that those of `config` have pruned.
 
     Raises:
         ChainError: Too few endpoints respond, or an endpoint serves another chain.
@@ -87,6 +90,10 @@ async def open_endpoints(
         )
         if not lazy:
             await pool.check()
+    if archive is not None:
+        rpc = ArchiveFallback(
+            rpc, await open_endpoints(archive, stack, lazy=True, budget=budget, always_pooled=True)
+        )
     rpc = MonotonicReads(rpc, retries_outages=True) if monotonic else rpc
     wrap = connection_wrapper.get()
     return rpc if wrap is None else wrap(config, rpc)

@@ -52,7 +52,8 @@ async def join(
         typer.Option(help="Your endpoint of the state machine's chain. Required on the first run."),
     ] = None,
     stake_rpc_url: Annotated[
-        str | None, typer.Option(help="Your archive endpoint of the stake chain. Default: --rpc-url.")
+        str | None,
+        typer.Option(help="Your endpoint of the stake chain. A node needs an archive. Default: --rpc-url."),
     ] = None,
     destination_rpc_urls: Annotated[
         list[str] | None,

@@ -9,14 +9,15 @@ from typing import Any
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys, operator_address
 from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.endpoint_needs import EndpointNeeds
 from hourglass.avs.exposure import Exposure, read_exposures
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.joining import Choices, Core, Joining, Wait, list_judges
 from hourglass.avs.networks import BUILT_IN, stake_settings
+from hourglass.avs.roles import Role
 from hourglass.avs.slasher import SlashingScope
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.config import BusConfig
-from hourglass.bus.nats import NatsBus
 from hourglass.bus.node_keys import public_key
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
 from hourglass.chain.calls import SigningAccount
@@ -24,6 +25,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.chain.transactions.account import load_account
+from hourglass.cli.avs.join_probes import try_bus, warn_about_endpoints
 from hourglass.cli.avs.operator_calls import send_with_consent
 from hourglass.cli.avs.operator_folder import Given, OperatorFolder
 from hourglass.cli.common.node_network import find_account_key
@@ -31,7 +33,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.terminal_text import sanitize_for_terminal
-from hourglass.errors import ChainError, HourglassError
+from hourglass.errors import ChainError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe.simulation import is_safe
@@ -44,7 +46,6 @@ REHEARSAL_HINT = (
 )
 ROUNDS = 3
 """The account, the keys and allocations, and the membership. Each round's calls depend on the previous round."""
-BUS_TIMEOUT_S = 3.0
 
 
 @dataclass(slots=True)
@@ -74,6 +75,7 @@ class JoinRun:
                 EvmChain(rpc, ChainId(stake.chain_id), ZERO_ADDRESS, source.machine), self.home.invitation
             )
             await await_with_progress("Verifying the invitation", self._verify(source, core))
+            await warn_about_endpoints(EndpointNeeds(Role.operator, source, config.chain), config.chains)
             exposures = await await_with_progress("Reading the slashing terms", self._exposures(source, core))
             # An agent may already run with existing settings, so only its operator may add the setting to those.
             if list_judges(exposures) and not self.home.settings_file.exists():
@@ -202,7 +204,7 @@ class JoinRun:
         if invited and invited.url != config.bus.url:
             _note(f"The invitation names the bus {invited.url}. The settings keep {config.bus.url}.")
         # The AVS chose the bus's host, so it is contacted only once the operator has agreed to join.
-        problem = await _try_bus(config.bus) if joined else ""
+        problem = await try_bus(config.bus) if joined else ""
         if problem is not None:
             waits.append(
                 Wait("bus credentials", f"{_bus_request(config.bus, joining.operator)} {problem}".strip())
@@ -254,12 +256,3 @@ def _bus_request(bus: BusConfig, operator: Address) -> str:
         "to `hourglass bus init` once you are in the table. You need only their confirmation back. "
         f"Never send {bus.nkey_seed_file.name}."
     )
-
-
-async def _try_bus(config: BusConfig) -> str | None:
-    """Return the reason why the bus does not accept the agent, or None if it does."""
-    try:
-        async with NatsBus.connect(config.model_copy(update={"connect_timeout_s": BUS_TIMEOUT_S})):
-            return None
-    except HourglassError as error:
-        return f"Connecting to {config.url} failed: {error.detail or error.reason.summary}"

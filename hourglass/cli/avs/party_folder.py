@@ -124,9 +124,8 @@ class PartyFolder:
         if "rpc_url" not in chain:
             raise invalid_config_error(f"Pass --rpc-url with your endpoint of chain {source.chain_id}.")
         if "rpc_url" not in core and stake.chain_id != source.chain_id:
-            raise invalid_config_error(
-                f"Pass --stake-rpc-url with your archive endpoint of chain {stake.chain_id}."
-            )
+            kind = "archive endpoint" if self.role is Role.aggregator else "endpoint"
+            raise invalid_config_error(f"Pass --stake-rpc-url with your {kind} of chain {stake.chain_id}.")
         return chain | {"eigenlayer": core}
 
     def _destinations(self, before: list[dict[str, Any]], urls: Mapping[int, str]) -> list[dict[str, Any]]:

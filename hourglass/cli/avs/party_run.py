@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from aggregator.config import AggregatorConfig
+from hourglass.avs.endpoint_needs import EndpointNeeds
 from hourglass.avs.exposure import read_exposures
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.joining import list_judges
@@ -14,6 +15,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.roles import ROLES
 from hourglass.chain.transactions.account import open_account
 from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.cli.avs.join_probes import try_bus, warn_about_endpoints
 from hourglass.cli.avs.join_run import verify_state_machine
 from hourglass.cli.avs.operator_folder import Given
 from hourglass.cli.avs.party_folder import PartyFolder
@@ -41,14 +43,20 @@ async def join_as_party(
         if role is Role.aggregator
         else check_settings(raw, NetworkConfig)
     )
-    async with EvmChain.connect(config.chain, monotonic=True) as source:
+    aggregators = config.aggregators if isinstance(config, NetworkConfig) else ()
+    async with EvmChain.connect(config.chain, monotonic=True, aggregator_urls=aggregators) as source:
         await verify_state_machine(source, home.invitation)
         judges = await _find_judges(source, home.invitation)
         is_listed = account is None or await _is_listed(source, role, account)
-    for destination in config.chains:
-        async with open_remote_deliveries(destination.to_chain_config()) as remote:
-            await remote.read_config()
+        for destination in config.chains:
+            async with open_remote_deliveries(destination.to_chain_config()) as remote:
+                await remote.read_config()
+        await warn_about_endpoints(EndpointNeeds(role, source, config.chain), config.chains)
+    # The first run creates the key for the bus, so only a later run can connect.
+    had_bus = home.uses_bus and "url" in (home.read().get("bus") or {})
     home.save(({"judge": str(judges[0])} if judges else {}) | values)
+    if had_bus and config.bus and (problem := await try_bus(config.bus)):
+        print_note(sanitize_for_terminal(f"The bus's version was not checked. {problem}"))
     for difference in home.describe_differences(values):
         print_note(sanitize_for_terminal(f"! {difference}"))
     if judges and config.judge and Address.parse(config.judge) not in judges:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from aggregator.config import AggregatorConfig
 from hourglass.bus.node_health import find_denied_subjects, inspect_server
 from hourglass.bus.permissions import ACK_V2_SERVER_VERSION, JS_API_PREFIX, Access, is_v2_ack_subject
+from hourglass.bus.server_version import UPGRADE_ADVICE, describe_outdated
 from hourglass.cli.doctor.keys import evaluate_expiry
 from hourglass.cli.doctor.operator_sets import active_operator_sets
 from hourglass.cli.doctor.resources import NodeResources
@@ -59,6 +60,8 @@ async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResul
         yield warns(displaced, advice=advice)
     else:
         yield passes(message)
+    if outdated := describe_outdated(resources.bus.get().client.connected_server_version):
+        yield warns(outdated, advice=UPGRADE_ADVICE)
 
 
 async def check_bus_certificate(resources: NodeResources) -> AsyncIterator[CheckResult]:

@@ -6,10 +6,13 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
+from hourglass.avs.endpoint_needs import EndpointNeeds
+from hourglass.avs.roles import Role
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.probe import ProbeResult, probe_endpoint
 from hourglass.chain.endpoints.urls import mask_url
+from hourglass.chain.history_probes import keeps_logs_since_deployment
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.doctor.clock import read_bus_time
@@ -132,11 +135,23 @@ async def check_event_history(resources: NodeResources) -> AsyncIterator[CheckRe
     """
     chain = resources.chain.get()
     first = await chain.start_block()
-    if await chain.logs_matching(chain.state_machine, (), first, first):
+    if await keeps_logs_since_deployment(chain):
         yield passes(f"The endpoint has events since block {first}.")
     else:
         seen = f"The endpoint lacks the events of block {first}, in which the state machine was deployed."
         yield stops(seen, advice="Use an endpoint that keeps all logs.")
+
+
+def endpoint_needs(resources: NodeResources) -> EndpointNeeds:
+    """Return the probes for this node's role."""
+    role = Role.aggregator if isinstance(resources.settings, AggregatorConfig) else Role.operator
+    return EndpointNeeds(role, resources.chain.get(), resources.network_settings.chain)
+
+
+async def check_endpoint_limits(resources: NodeResources) -> AsyncIterator[CheckResult]:
+    """Warn if the endpoints keep too little state for operator tables, or serve only short ranges of logs."""
+    async for shortfall in endpoint_needs(resources).probe_source():
+        yield warns(shortfall.seen, shortfall.reason, shortfall.advice)
 
 
 async def check_aggregator_allowlisted(resources: NodeResources) -> AsyncIterator[CheckResult]:

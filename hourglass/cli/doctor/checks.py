@@ -10,6 +10,7 @@ from hourglass.cli.doctor.account import check_account_balance
 from hourglass.cli.doctor.bus import check_bus_certificate, check_bus_permissions, check_bus_server
 from hourglass.cli.doctor.chain import (
     check_aggregator_allowlisted,
+    check_endpoint_limits,
     check_event_history,
     check_source_endpoints,
     check_state_machine,
@@ -82,6 +83,7 @@ CHECKS = (
     Check("endpoint", NETWORK_NODES, check_source_endpoints, CheckStatus.STOPS),
     Check("contract", NETWORK_NODES, check_state_machine, CheckStatus.STOPS),
     Check("history", AGGREGATOR, check_event_history, CheckStatus.STOPS),
+    Check("endpoint limits", NETWORK_NODES, check_endpoint_limits, CheckStatus.UNKNOWN),
     Check("clock", NETWORK_NODES, check_clock, CheckStatus.WARNS),
     Check("operator set", NETWORK_NODES, check_operator_sets, CheckStatus.FAILS),
     Check("bus", NETWORK_NODES, check_bus_server, CheckStatus.STOPS),

@@ -12,6 +12,7 @@ from aggregator.config import AggregatorConfig
 from aggregator.extension import ExtensionFactory
 from aggregator.node import AggregatorNode, Contracts
 from aggregator.node import run as run_aggregator
+from aggregator.table_routes import TableRoutes
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
@@ -124,6 +125,7 @@ async def open_contracts(
         mailbox=mailbox,
         initiators=initiators,
         committed_at=committed_at,
+        tables=TableRoutes(chain),
         get_execution_number=None if deliveries is None else deliveries.get_execution_number,
         table_checks={chain.chain_id: partial(TableChecker().read, chain, guard=guard)}
         | {other.deliveries.chain_id: other.deliveries.read_table for other in other_chains},

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import StreamReader
-from hourglass.errors import BusError
+from hourglass.errors import BusError, ChainError
 from hourglass.operations.declared.plan import Plan
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import Proposal, open_admission, resume_advice
@@ -183,7 +183,12 @@ async def switch_to(
             waiting = _wait_for_quorum(
                 payer, bus, switch.digest, definitions, timeout_s if needs_quorum else 0.0
             )
-            switch.readiness = await payer.progress.during("Waiting for operators", waiting)
+            try:
+                switch.readiness = await payer.progress.during("Waiting for operators", waiting)
+            except ChainError as error:
+                if needs_quorum:
+                    raise
+                payer.progress.note(f"! The operators' readiness is unknown. {error}")
         lacks_quorum = needs_quorum and not (switch.readiness and switch.readiness.has_quorum)
         switch.proposals = await admission.wait(0.0 if lacks_quorum else timeout_s)
     if lacks_quorum or switch.proposals:

@@ -53,7 +53,9 @@ from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
 from hourglass.chain.destination_config import AgentChainConfig
+from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.releases import Announcement
 from hourglass.cli.common.output import Format
@@ -75,7 +77,8 @@ from hourglass.runtime import work_budget
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.testing.fakes.store import MemoryStore
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, OperatorSetId
+from hourglass.testing.full_node import PRUNED
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ChainTime, OperatorSetId
 from messages.releases import ReleaseStatus, decode_release_state, is_creator_barred
 from messages.subjects import serves_definition
 
@@ -606,8 +609,12 @@ async def test_changed_environment_rechecks_every_release(world: World) -> None:
 async def test_release_reads_the_chains_of_its_manifest_through_its_host(world: World) -> None:
     async def respond(request: web.Request) -> web.Response:
         def reply(call: dict[str, Any]) -> dict[str, Any]:
-            block_hash = "0x" + "ab" * 32
-            head = {"number": "0x64", "timestamp": "0x8", "hash": block_hash, "parentHash": block_hash}
+            tag = call["params"][0] if call["method"] == "eth_getBlockByNumber" else "latest"
+            number = 100 if tag == "latest" else int(tag, 16)
+            block_hash = f"0x{number:064x}"
+            if call["method"] == "eth_getBalance" and call["params"][1]["blockHash"] != block_hash:
+                return {"jsonrpc": "2.0", "id": call["id"], "error": PRUNED}
+            head = {"number": hex(number), "timestamp": "0x8", "hash": block_hash, "parentHash": block_hash}
             results = {"eth_chainId": "0xa", "eth_getBlockByNumber": head, "eth_getBalance": "0x5"}
             return {"jsonrpc": "2.0", "id": call["id"], "result": results[call["method"]]}
 
@@ -624,11 +631,15 @@ async def test_release_reads_the_chains_of_its_manifest_through_its_host(world: 
         world.publish(bundle)
     app = web.Application()
     app.router.add_post("/", respond)
-    async with TestServer(app) as server:
+    async with TestServer(app) as server, open_rpc(str(server.make_url("/")), TIMEOUT_S) as rpc:
         chains = (AgentChainConfig(chain_id=10, rpc_url=str(server.make_url("/"))),)
         runtimes = ConfinedRuntimes(world.store, {}, (), SharedSlots(8), other_chains=chains)
         sources = Sources(world, world.head_time, runtimes, other_chains=chains)
+        sources = replace(
+            sources, chain=EvmChain(rpc, ChainId(1), ALICE, load_contract("WorkflowStateMachine"))
+        )
         async with ReleaseManager.open(world.config(), sources) as world.manager:
+            assert "of state" in await world.reaches(ReleaseStatus.MISSING_ENDPOINT, reading)
             assert await world.reaches(ReleaseStatus.MISSING_ENDPOINT, lacking) == "chain 137"
             await world.downloads(lacking)
             assert world.folder.read_records()[lacking.digest].chains == (10, 137)
