@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.chain.view_batches import ViewCall
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -251,6 +252,13 @@ class Chain(Protocol):
 
     async def transaction_logs(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """Return all logs of a mined transaction in order, or an empty tuple if it is not mined."""
+        ...
+
+    async def call_views(self, calls: Sequence[ViewCall]) -> list[bytes | None]:
+        """Call up to `MAX_VIEWS` cheap views at the latest block, in one request.
+
+        Returns the first word of each result, or None if the view reverts, returns less, or needs over `VIEW_GAS`.
+        """
         ...
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:

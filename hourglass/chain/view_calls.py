@@ -1,6 +1,6 @@
 """Makes read-only contract calls, and converts RPC responses and errors to this package's types."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -20,6 +20,7 @@ from hourglass.chain.error_notices import with_notice
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.other_errors import decode_external_error
 from hourglass.chain.port import Block
+from hourglass.chain.view_batches import ViewCall, decode_views, encode_views
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi, trigger_encoding
@@ -52,6 +53,15 @@ class ContractCalls:
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the latest block and return its return data."""
         return await self._call_contract(to, data, "latest")
+
+    async def call_views(self, calls: Sequence[ViewCall]) -> list[bytes | None]:
+        """Call cheap views at the latest block in one request, and return each result's first word or None."""
+        transaction = {"data": "0x" + encode_views(calls).hex(), "gas": hex(GAS_CAP)}
+        try:
+            response = await isolated(self.rpc).request("eth_call", transaction, "latest")
+        except RpcRefusedError as error:
+            raise self.translate_error("eth_call", error) from error
+        return self.decode(lambda text: decode_views(len(calls), parse_hex_bytes(text)), response)
 
     async def _call_contract(self, to: Address, data: bytes, block: dict[str, Any] | str) -> bytes:
         # Set the gas explicitly, because endpoints have different defaults.

@@ -1,14 +1,17 @@
-"""Monitors share an agent's RPC requests, and still follow the chain. Runs on virtual time."""
+"""Monitors share a node's RPC requests, and still follow the chain. Runs on virtual time."""
 
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
 import pytest
+from simulation.keeper_network import CONSUMER, POOL, Run, keeper, simulate
 
 from agent.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
+from hourglass.devtools.bench import monitor_requests
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
+from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
@@ -64,3 +67,32 @@ def test_agents_notice_one_monitors_cancellation_without_an_aggregator(reads_cha
         assert calls == dict.fromkeys(others, 2 * OPERATORS)
 
     run(script, reads_chain)
+
+
+def test_an_aggregator_makes_only_shared_requests_for_a_scheduled_monitor() -> None:
+    async def script(run: Run) -> None:
+        run.network.ledger.contracts = build_mock_contracts(
+            {
+                CONSUMER: {"policy()(address)": str(POOL), "notBefore()(uint64)": 0},
+                POOL: {"isTrusted(bytes32)(bool)": True},
+            }
+        )
+        await asyncio.sleep(150)
+        requests = run.network.aggregator.chain.request_counts
+        requests.clear()
+        await asyncio.sleep(600)
+        assert requests.pop("call_views") == 10
+        assert set(requests) <= {"head", "events", "events_of", "aggregators"}
+        assert requests.total() <= 6 * 600 // BLOCK_S, "following the chain, and listing all schedules"
+
+    simulate(keeper(list, is_scheduled=True, interval="2m", timeout="1d"), 0, script)
+
+
+@pytest.mark.soak
+@pytest.mark.processes
+@pytest.mark.timeout(1_800)
+async def test_500_monitors_on_the_contracts_would_take_at_most_300_requests_a_day_each() -> None:
+    few, many = await monitor_requests.measure([1, 21], hours=6)
+    assert (many["running"], many["transactions"]) == (21, 21)
+    added = (many["requests_a_day"] - few["requests_a_day"]) / 20
+    assert few["requests_a_day"] / 500 + added <= 300

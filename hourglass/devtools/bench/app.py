@@ -385,12 +385,26 @@ def rpc(
     hours: Annotated[
         int, typer.Option(min=1, max=24, help="Number of hours to simulate for each measurement.")
     ] = 1,
+    monitors: Annotated[
+        str | None,
+        typer.Option(
+            help="Instead, count an aggregator's requests with these numbers of monitors, separated by commas. "
+            "The hours are rounded up to a multiple of 6, the period of stream fees."
+        ),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Count the RPC requests of idle nodes, and measure how quickly an aggregator receives a new block's events.
 
     Production nodes run on virtual time. A local chain serves their contract calls; blocks are simulated.
     """
+    if monitors is not None:
+        counts = _parse_int_list(monitors)
+        if min(counts, default=0) < 1:
+            raise typer.BadParameter(f"Expected positive numbers, not {monitors!r}.", param_hint="--monitors")
+        measuring = _import_benchmark("monitor_requests").measure(counts, hours)
+        _run_and_show(output, "An aggregator's RPC requests", "Running monitors on virtual time", measuring)
+        return
     bench = _import_benchmark("rpc")
     rows = _run_benchmark("Running idle nodes on virtual time", bench.measure(hours))
     print_rows(output, "RPC requests", rows)

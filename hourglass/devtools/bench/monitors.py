@@ -113,7 +113,11 @@ class _Bench:
             cells[f"{role}: CPU (% of a core)"] = round(used[role] / seconds / 10, 1)
             cells[f"{role}: CPU per tick (ms)"] = round(used[role] / ticks / number, 2)
             cells[f"{role}: memory (MiB)"] = round(statistics.mean(map(_resident_mib, nodes)))
-            cells[f"{role}: RPC requests a day, without the handlers'"] = requests[role] * DAY_S // seconds
+        cells["agent: RPC requests a day, without the handlers'"] = requests["agent"] * DAY_S // seconds
+        # An aggregator reads each new stream's setup once, so its first minutes say nothing about a day.
+        cells[f"aggregator: RPC requests in these {seconds} s (for a day, see `bench rpc --monitors`)"] = (
+            requests["aggregator"]
+        )
         stored_mib = await self._stored_bytes() / MIB
         return cells | {
             "bus: stored (MiB)": round(stored_mib, 1),

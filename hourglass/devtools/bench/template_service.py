@@ -393,7 +393,7 @@ async def open_template_service(
                 registered,
                 {contract.name: contract.address for contract in contracts},
                 EvmSchedules(chain, deployed.schedules),
-                await _create_schedule(payer, workflow),
+                await create_schedule(payer, workflow),
                 EvmDeliveries(chain, deployed.deliveries),
                 vault,
                 meter,
@@ -411,7 +411,8 @@ async def open_template_service(
             yield service
 
 
-async def _create_schedule(payer: Payer, workflow: Workflow) -> Address:
+async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
+    """Create and fund the workflow's only schedule, and return its address."""
     account, limits = await open_schedule_account(payer), SpendingLimits(DEPOSIT_WEI // 10, MAX_GAS_PRICE_WEI)
     creator = ScheduleCreator(account, payer.address, workflow.name, limits, DEPOSIT_WEI)
     (created,) = (await creator.create(WorkflowStartRules.from_workflow(workflow))).schedules

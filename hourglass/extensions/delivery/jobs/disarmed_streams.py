@@ -18,13 +18,14 @@ from aggregator.work.base import Work
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Chain, ExecutionView
+from hourglass.chain.view_batches import MAX_VIEWS, ViewCall
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Deliveries, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex
 
 CHECK_INTERVAL_S = 60.0
-"""Seconds between two checks. A check takes one request for each consumer and policy, and up to two for the guard."""
+"""Seconds between two checks. A check takes one request per 100 consumers and policies."""
 
 log = structlog.get_logger(__name__)
 
@@ -49,6 +50,9 @@ class DisarmedStreamWork(Work[Any]):
     _actions: dict[ObservationSlot, _Action] = field(default_factory=dict)
     _resumed_at: int | None = None
     """The time of the guard's last resume or 0, once the current round of checks has read it."""
+    _polled: dict[ViewCall, None] = field(default_factory=dict)
+    """The views that the current round has needed. The next round reads these views in batches."""
+    _prefetched: dict[ViewCall, bytes | None] = field(default_factory=dict)
 
     def pending_items(self) -> Iterable[Any]:
         """Return nothing, because the job sends no transactions."""
@@ -77,8 +81,16 @@ class DisarmedStreamWork(Work[Any]):
             watching = {slot: driver for slot, driver in self.drivers.items() if _is_watching(driver)}
             self._actions = {slot: known for slot, known in self._actions.items() if slot in watching}
             self._resumed_at = None
+            await self._prefetch(list(self._polled) if watching else [])
             for slot, driver in watching.items():
                 await self._check(slot, driver)
+
+    async def _prefetch(self, calls: list[ViewCall]) -> None:
+        self._polled, self._prefetched = {}, {}
+        with suppress(ChainError):  # The remaining views are then read one by one.
+            for first in range(0, len(calls), MAX_VIEWS):
+                batch = calls[first : first + MAX_VIEWS]
+                self._prefetched.update(zip(batch, await self.chain.call_views(batch), strict=True))
 
     async def _check(self, slot: ObservationSlot, driver: SessionDriver) -> None:
         """Update the stream's verdict. A failed read keeps the previous one."""
@@ -131,11 +143,13 @@ class DisarmedStreamWork(Work[Any]):
         return known[slot]
 
     async def _view(self, name: str, address: Address, function: str, *arguments: Any) -> Any:
-        """Return the value of a view, or None if the contract lacks it. Raises ChainError."""
+        """Return the one-word value of a view, or None if the contract lacks it. Raises ChainError."""
         contract = load_contract(name)
+        call = address, contract.encode_call(function, *arguments)
+        self._polled[call] = None
         with suppress(RevertedError, ValueError):
-            data = await self.chain.call_latest(address, contract.encode_call(function, *arguments))
-            return contract.decode_result(function, data)[0]
+            data = self._prefetched[call] if call in self._prefetched else await self.chain.call_latest(*call)
+            return contract.decode_result(function, data or b"")[0]
         return None
 
 

@@ -5,7 +5,9 @@ Several endpoints can share one ledger. Each endpoint can lag or fail independen
 connection. Third-party contracts have only the events that a test adds to the ledger.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from copy import copy
 from dataclasses import dataclass
 
 from hourglass.certificate.certification import AnyTable
@@ -16,6 +18,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
+from hourglass.chain.view_batches import ViewCall
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -265,6 +268,20 @@ class MemoryChain:
             ]
             logs += [log for log in block.logs if log.tx_hash == tx_hash]
         return tuple(sorted(logs, key=lambda log: log.log_index))
+
+    async def call_views(self, calls: Sequence[ViewCall]) -> list[bytes | None]:
+        """Call mock contracts in one request, and return each result's first word or None."""
+        await self.before("call_views")
+        # The copy keeps a subclass's contracts, but neither delays nor counts each view.
+        local, words = copy(self), list[bytes | None]()
+        local.before = lambda _method: asyncio.sleep(0)
+        for call in calls:
+            try:
+                data = await local.call_latest(*call)
+            except RevertedError:
+                data = b""
+            words.append(data[:WORD_BYTES] if len(data) >= WORD_BYTES else None)
+        return words
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the latest block that this endpoint sees."""

@@ -1,0 +1,192 @@
+"""Counts an aggregator's RPC requests while it serves monitors, over hours of virtual time.
+
+Each monitor is a project from the `security-monitor` template, with its own schedule, consumer, trust policy and stream
+fees, on a local chain with the real contracts. The aggregator has the jobs and settings of `hourglass aggregator run`.
+
+Ticks cause no requests in an aggregator, so the monitors tick rarely. They pay by the second, which makes them settle
+as often as any stream does.
+"""
+
+import asyncio
+import json
+import logging
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import dataclass, replace
+from functools import partial
+from http.client import HTTPConnection
+from math import inf
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+from urllib.parse import urlsplit
+
+from agent import node as agent_node
+from agent.handlers import Handlers
+from agent.node_io import Connections
+from agent.signer.signer import OperatorKeys, Signer
+from aggregator import node as aggregator_node
+from hourglass.bls.signatures import LocalBlsSigner, default_backend
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.calls import Account
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.fees.streams import DEFAULT_PERIOD_S
+from hourglass.chain.loop_time import loop_time
+from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.cli.nodes.aggregator import open_contracts
+from hourglass.devtools.bench.distant_network import BLOCK_S
+from hourglass.devtools.bench.template_service import DEPOSIT_WEI, FEES, create_schedule
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer, ReportingSender
+from hourglass.operations.project.contracts import deploy_contracts
+from hourglass.operations.project.templates import write_project
+from hourglass.operations.registration import register
+from hourglass.project.workflow_files import load_workflow
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.chain_under_test import KEYS, SET
+from hourglass.testing.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
+from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.fakes.journal import MemoryJournal
+from hourglass.testing.local_network import temporary_folder
+from hourglass.testing.memory_settings import agent_settings, aggregator_settings
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.schedules import DAY_S
+
+INTERVAL_S = 600
+WARM_UP_S = 1_800
+"""Time for all monitors to start, and for the rechecks of their starts to end."""
+BLOCK_GAS = 10**9
+TIMEOUT_S = 120
+
+
+async def measure(counts: Sequence[int], hours: int) -> list[dict[str, Any]]:
+    """Return a row for each number of monitors. A measurement lasts for a whole number of settlement periods."""
+    set_up_logs(logging.ERROR)
+    seconds = -(-hours * 3_600 // DEFAULT_PERIOD_S) * DEFAULT_PERIOD_S
+    return [await _measure(count, seconds) for count in sorted(counts)]
+
+
+async def _measure(count: int, seconds: int) -> dict[str, Any]:
+    async with Anvil.start() as anvil:
+        aggregator, operator = anvil.accounts[1], anvil.accounts[-1]
+        registration = OperatorRegistration(operator.address, KEYS[0], {SET: (1,)})
+        fees = FEES.model_copy(update={"stream_fee_per_tick": 0})
+        deployed = await deploy_local(anvil, [registration], [aggregator.address], with_fees=fees)
+        await anvil.fund(deployed.admin.address, 2 * count * DEPOSIT_WEI)
+        settings = deployed.settings(anvil.rpc_url, anvil.chain_id)
+        config = ChainConfig(**settings, poll_interval_s=0.01)
+        async with EvmChain.connect(config) as chain:
+            sender = ReportingSender.from_config(chain, deployed.admin, config)
+            payer = Payer(NetworkConfig(chain=config), chain, sender)
+            with temporary_folder() as folder:
+                workflows = [
+                    await _deploy_monitor(folder / f"monitor-{number}", payer, deployed.deliveries)
+                    for number in range(count)
+                ]
+            await anvil.set_automine(False)
+            await anvil.request("evm_setBlockGasLimit", hex(BLOCK_GAS))
+            with closing(HTTPConnection(urlsplit(anvil.rpc_url).netloc, timeout=TIMEOUT_S)) as connection:
+                epoch = (await chain.head()).timestamp
+                nodes = _Nodes(chain, connection, settings, aggregator, operator, workflows, epoch)
+                return await asyncio.to_thread(run_simulated, partial(nodes.count_requests, seconds), 0)
+
+
+async def _deploy_monitor(folder: Path, payer: Payer, deliveries: Address) -> Workflow:
+    write_project(folder, "security-monitor")
+    code, payer = folder / "workflow.py", replace(payer, project=folder)
+    code.write_text(code.read_text("utf-8").replace('interval="6s"', f"interval={INTERVAL_S}"), "utf-8")
+    await deploy_contracts(folder, payer.chain, payer.sender, deliveries)
+    workflow = load_workflow(str(code))
+    await register(payer, workflow.compile(), policy_timeout_s=inf)
+    await create_schedule(payer, workflow)
+    return workflow
+
+
+@dataclass(slots=True)
+class _BlockingEndpoint:
+    """An RPC client that counts its requests. It blocks, because virtual time does not support sockets."""
+
+    url: str
+    connection: HTTPConnection
+    requests: int = 0
+
+    async def request(self, method: str, *parameters: Any) -> Any:
+        self.requests += 1
+        await asyncio.sleep(0)
+        body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters})
+        self.connection.request("POST", "/", body.encode(), {"Content-Type": "application/json"})
+        response = json.load(self.connection.getresponse())
+        if "error" in response:
+            raise RpcRefusedError(response["error"])
+        return response["result"]
+
+
+@dataclass(slots=True)
+class _Nodes:
+    """An aggregator and the agent of the only operator."""
+
+    chain: EvmChain
+    connection: HTTPConnection
+    settings: dict[str, Any]
+    aggregator: Account
+    operator: Account
+    workflows: Sequence[Workflow]
+    epoch: int
+
+    async def count_requests(self, seconds: int) -> dict[str, Any]:
+        endpoint, hub, ready = self._connect(), MemoryHub(), list[aggregator_node.AggregatorNode]()
+        config, chain = aggregator_settings(self.settings), replace(self.chain, rpc=endpoint)
+        contracts, extensions = await open_contracts(config, chain)
+        serving = aggregator_node.run(
+            config, chain, MemoryBus(hub), self.aggregator, ready.append, contracts, extensions=extensions
+        )
+        with patch("time.time", lambda: self.epoch + loop_time()):
+            async with asyncio.TaskGroup() as group:
+                tasks = [group.create_task(job) for job in (self._mine(), serving, self._run_agent(hub))]
+                await asyncio.sleep(WARM_UP_S)
+                before, sent = endpoint.requests, await self._count_transactions()
+                await asyncio.sleep(seconds)
+                per_day = (endpoint.requests - before) * DAY_S // seconds
+                states = [stream["health"]["state"] for stream in ready[0].report.streams()]
+                for task in tasks:
+                    task.cancel()
+        return {
+            "monitors": len(self.workflows),
+            "running": states.count("running"),
+            "transactions": await self._count_transactions() - sent,
+            "warm_up_requests": before,
+            "requests_a_day": per_day,
+            "per_monitor": per_day // len(self.workflows),
+        }
+
+    def _connect(self) -> _BlockingEndpoint:
+        return _BlockingEndpoint(self.chain.rpc.url, self.connection)
+
+    async def _count_transactions(self) -> int:
+        account = str(self.aggregator.address)
+        return int(await self._connect().request("eth_getTransactionCount", account, "latest"), 16)
+
+    async def _mine(self) -> None:
+        while True:
+            await asyncio.sleep(BLOCK_S)
+            await self._connect().request("evm_mine", self.epoch + round(loop_time()))
+
+    async def _run_agent(self, hub: MemoryHub) -> None:
+        operator_set = OperatorSetId(LOCAL_AVS, SET)
+        config, chain = (
+            agent_settings(self.settings, [operator_set]),
+            replace(self.chain, rpc=self._connect()),
+        )
+        keys = OperatorKeys(self.operator, {operator_set: LocalBlsSigner(KEYS[0], default_backend())})
+        signer = Signer(MemoryJournal(), keys)
+        signer.record_heartbeat((await chain.head()).timestamp)
+        served = {definition_hash(workflow.compile()): workflow for workflow in self.workflows}
+        handlers = Handlers(DirectPerformer(served), config.handler_timeout_s)
+        contracts, _ = await open_contracts(aggregator_settings(self.settings), chain)
+        connections = Connections(chain, MemoryBus(hub), signer, handlers, initiators=contracts.initiators)
+        await agent_node.run(config, connections)
