@@ -22,6 +22,7 @@ from aggregator.session_driver import SessionDependencies
 from aggregator.signals import Signal
 from aggregator.sources.phases import PhaseSource
 from aggregator.streams import Streams
+from aggregator.table_outlook import TableOutlook
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.slots import ContractKind
@@ -54,6 +55,8 @@ class NodeCore:
     phases: PhaseWork
     speculation: SpeculativeExecutor
     streams: Streams
+    outlook: TableOutlook
+    """The forecast behind the table alerts. Add to its `sources` what the extension needs of operator tables."""
     missed_events: Signal[[]]
     """A signal that makes the node reread the chain's history. Emit it when an RPC endpoint has omitted events."""
     stopping: asyncio.Event

@@ -130,9 +130,22 @@ TABLE = define_metric(
 STALE = define_metric(
     "table_stale_timestamp_seconds",
     GAUGE,
-    "Unix time at which the latest operator table becomes stale. Reported only for sets that have a staleness "
-    "limit and had phases in the last hour.",
+    "Unix time at which the operator table becomes too old for the first feed, deliveries contract or phase. Reported "
+    "only for sets that have a limit, and a creator's schedule or phases in the last hour.",
     "operator_set",
+)
+TABLE_DUE = define_metric(
+    "table_due_timestamp_seconds",
+    GAUGE,
+    "Unix time after which EigenLayer's next operator table is late on some chain, for the sets in use.",
+    "operator_set",
+)
+TABLE_REJECTED = define_metric(
+    "table_rejected",
+    GAUGE,
+    "1 if a feed, a deliveries contract or an upcoming phase cannot use the set's latest table, by reason code.",
+    "operator_set",
+    "reason",
 )
 STREAMS = define_metric(
     "streams", GAUGE, "Open streams, by state: `starting`, `running`, `stalled` or `not_started`.", "state"
@@ -171,7 +184,7 @@ METRICS = (
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
     *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED_BLOCK, EVIDENCE, EVIDENCE_AT),
     *(TRANSACTIONS, GAS, SPENT, CREDITED, UNSPONSORED_SPEND, BALANCE),
-    *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE),
+    *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE, TABLE_DUE, TABLE_REJECTED),
     *(STREAMS, STREAM_PROBLEMS, ABSENT_OPERATORS, WORKFLOW_NAMES, OPERATOR_NAMES),
 )
 

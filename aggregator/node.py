@@ -43,6 +43,8 @@ from aggregator.stream_history import RETENTION_S
 from aggregator.stream_readers import StreamReaders
 from aggregator.stream_tables import StreamTables
 from aggregator.streams import SequenceNumberReader, Streams
+from aggregator.table_needs import list_running_needs
+from aggregator.table_outlook import TableOutlook
 from aggregator.table_routes import TableRoutes
 from aggregator.tracing import AggregatorSpans
 from aggregator.work.phases import PhaseWork
@@ -100,7 +102,7 @@ class Contracts:
     Proofs of stream values need this number. If None, streams still run, but the API serves no proofs.
     """
     table_checks: Mapping[ChainId, TableCheck] = field(default_factory=dict)
-    """For each chain, starting with the source chain, a function that checks a stream's operator table."""
+    """For each chain, starting with the source chain, a function that reads the facts of an operator table."""
     tables: TableRoutes | None = None
     """Serves copies of operator tables. If None, the API has no such route."""
 
@@ -235,6 +237,8 @@ def _build_node(
         )
         jobs.append(sessions[ContractKind.TASK])
 
+    running_needs = partial(list_running_needs, sessions.values(), source, streams.tables)
+    outlook = TableOutlook(contracts.table_checks, [running_needs])
     core = NodeCore(
         config=config,
         chain=chain,
@@ -246,6 +250,7 @@ def _build_node(
         phases=phases,
         speculation=speculation,
         streams=streams,
+        outlook=outlook,
         missed_events=missed_events,
         stopping=stopping,
     )
@@ -277,6 +282,7 @@ def _build_node(
         edges=edges,
         source=source,
         streams=streams,
+        outlook=outlook,
         phases=phases,
         tasks=sessions.get(ContractKind.TASK),
         answers=ResponseRouter(bus, account.address, metrics, sessions, handlers),
@@ -297,6 +303,7 @@ class AggregatorNode:
     edges: SessionDependencies
     source: PhaseSource
     streams: Streams
+    outlook: TableOutlook
     phases: PhaseWork
     tasks: PhaseWork | None
     """The job for TaskMailbox tasks, or None if the node serves no tasks."""
@@ -349,7 +356,10 @@ class AggregatorNode:
                 *(main_group.create_task(job.run(group), name=job.name) for job in self.jobs),
             )
             if (streams := self.edges.streams) is not None and streams.tables.checks:
-                self.main_tasks += (main_group.create_task(streams.tables.run(), name="stream tables"),)
+                self.main_tasks += (
+                    main_group.create_task(streams.tables.run(), name="stream tables"),
+                    main_group.create_task(self.outlook.run(), name="table outlook"),
+                )
             if self.conflicts is not None:
                 self.main_tasks += (main_group.create_task(self.conflicts.run(), name="conflicts"),)
             log.info(

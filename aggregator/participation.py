@@ -11,7 +11,6 @@ from aggregator.metrics import (
     PARTICIPATION,
     PARTICIPATION_WINDOW,
     STAKE,
-    STALE,
     TABLE,
     THRESHOLD,
     MonitoredAttempt,
@@ -22,11 +21,6 @@ from hourglass.workflow.identifiers import Address
 
 MAX_OPERATORS = 4_096
 """Maximum operators reported individually, since each adds a Prometheus time series."""
-IDLE_AFTER_S = 3_600
-"""Seconds without a phase after which an operator set counts as idle.
-
-The metrics do not report when an idle set's operator table expires.
-"""
 
 
 def participation_metrics(closed: Iterable[MonitoredAttempt]) -> Iterator[Family | None]:
@@ -86,20 +80,10 @@ def _recent_sessions_by_set(
 
 
 def operator_table_metrics(known: Iterable[MonitoredAttempt]) -> Iterator[Family]:
-    """Yield metrics for the latest table of each operator set: its reference timestamp and its expiry time."""
+    """Yield the reference timestamp of the latest table that each operator set has used."""
     newest: dict[str, AnyTable] = {}
-    active_sets: set[str] = set()
     for attempt in known:
         table, name = attempt.session.terms.table, str(attempt.session.terms.operator_set)
         if name not in newest or table.reference_timestamp > newest[name].reference_timestamp:
             newest[name] = table
-        if attempt.seconds_since_close < IDLE_AFTER_S:
-            active_sets.add(name)
     yield TABLE.with_samples({(name,): table.reference_timestamp for name, table in newest.items()})
-    yield STALE.with_samples(
-        {
-            (name,): table.reference_timestamp + table.max_staleness_s
-            for name, table in newest.items()
-            if table.max_staleness_s and name in active_sets
-        }
-    )

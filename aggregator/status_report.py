@@ -26,6 +26,7 @@ from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import AggregatorStatus, AttemptStatus, StreamStatus
 from aggregator.stream_report import stream_metrics, stream_statuses, stream_warnings
 from aggregator.streams import Streams
+from aggregator.table_outlook import TableOutlook
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
@@ -44,6 +45,7 @@ class NodeParts(Protocol):
     """The parts of an `AggregatorNode` that a report reads."""
 
     streams: Streams
+    outlook: TableOutlook
     turns: LeaderRotation
     edges: SessionDependencies
     source: PhaseSource
@@ -127,7 +129,7 @@ class NodeReport:
 
     def warnings(self) -> list[HourglassError]:
         """Return the problems that need attention, although the node is ready."""
-        return stream_warnings(self.streams())
+        return [*self.node.outlook.warnings(), *stream_warnings(self.streams())]
 
     def evidence(self) -> list[dict[str, Any]]:
         """Return all stored equivocation evidence, in the same format as the evidence files."""
@@ -204,6 +206,7 @@ class NodeReport:
         )
         yield from participation_metrics(closed)
         yield from operator_table_metrics([driver for work in node.sessions for driver in work.all_drivers()])
+        yield from node.outlook.metric_families()
         yield from stream_metrics(self.streams())
         yield OPERATOR_NAMES.with_names(names)
         yield FOLLOWED_BLOCK.with_value(None if node.head is None else node.head.number)

@@ -330,19 +330,21 @@ tests:
               description: "Nodes cannot connect after the certificate expires. The bus administrator can renew it with `hourglass bus renew`."
       - {eval_time: 25m, alertname: HourglassBusCertificateExpires, exp_alerts: []}
 
-  - name: a table goes stale in five hours while phases are being worked; where none are, it is nobody's trouble
+  - name: a table that goes stale in five hours, an overdue one, a punctual one and a rejected one
     interval: 1m
     input_series:
       - series: hourglass_aggregator_table_stale_timestamp_seconds{instance="a", operator_set="0x01/1"}
         values: "19800x40"
-      - series: hourglass_aggregator_phases_total{instance="a", outcome="decided"}
-        values: "0+1x40"
-      - series: hourglass_aggregator_phases_total{instance="a", outcome="undecided"}
-        values: "0x40"
-      - series: hourglass_aggregator_table_stale_timestamp_seconds{instance="b", operator_set="0x01/1"}
-        values: "19800x40"
-      - series: hourglass_aggregator_phases_total{instance="b", outcome="decided"}
-        values: "7x40"
+      - series: hourglass_aggregator_table_stale_timestamp_seconds{instance="late", operator_set="0x01/1"}
+        values: "73800x40"
+      - series: hourglass_aggregator_table_due_timestamp_seconds{instance="late", operator_set="0x01/1"}
+        values: "600x40"
+      - series: hourglass_aggregator_table_stale_timestamp_seconds{instance="punctual", operator_set="0x01/1"}
+        values: "73800x40"
+      - series: hourglass_aggregator_table_due_timestamp_seconds{instance="punctual", operator_set="0x01/1"}
+        values: "3600x40"
+      - series: hourglass_aggregator_table_rejected{instance="b", operator_set="0x01/1", reason="table_stale"}
+        values: "1x40"
     alert_rule_test:
       - eval_time: 30m
         alertname: HourglassTableGoingStale
@@ -350,7 +352,25 @@ tests:
           - exp_labels: {severity: warning, instance: a, operator_set: 0x01/1}
             exp_annotations:
               summary: "The operator table of set 0x01/1 goes stale in 5h 0m 0s."
-              description: "Once the table is stale, no phase of this operator set can start. Request an operator table update on this chain."
+              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If a table is overdue, report that to EigenLayer. Otherwise, the author must shorten the phase's timeout."
+          - exp_labels: {severity: warning, instance: late, operator_set: 0x01/1}
+            exp_annotations:
+              summary: "The operator table of set 0x01/1 goes stale in 20h 0m 0s."
+              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If a table is overdue, report that to EigenLayer. Otherwise, the author must shorten the phase's timeout."
+      - eval_time: 30m
+        alertname: HourglassTableOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: late, operator_set: 0x01/1}
+            exp_annotations:
+              summary: "The next operator table of set 0x01/1 is 20m 0s overdue."
+              description: "Report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
+      - eval_time: 30m
+        alertname: HourglassTableRejected
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b, operator_set: 0x01/1, reason: table_stale}
+            exp_annotations:
+              summary: "A feed or a phase cannot use the latest operator table of set 0x01/1: table_stale."
+              description: "`hourglass health URL` shows the workflow and the limit. Work resumes with the next table that meets it."
 
   - name: a chain that stands still, events that are not followed, a bus that takes nothing, a second signature refused
     interval: 1m

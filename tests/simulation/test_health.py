@@ -29,6 +29,8 @@ PROBE = probe_file.__file__
 PARTICIPATION = "hourglass_aggregator_operator_participation_ratio"
 MAY_BE_EMPTY = (
     "hourglass_aggregator_table_stale_timestamp_seconds",
+    "hourglass_aggregator_table_due_timestamp_seconds",
+    "hourglass_aggregator_table_rejected",
     "hourglass_aggregator_evidence_timestamp_seconds",
     "hourglass_aggregator_schedule_dry_timestamp_seconds",
     "hourglass_agent_operator_set_counts",

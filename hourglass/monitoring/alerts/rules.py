@@ -47,6 +47,8 @@ NODES = ("agent", "aggregator")
 
 STAKE = MetricSeries("hourglass_aggregator_participating_stake_ratio")
 THRESHOLD = MetricSeries("hourglass_aggregator_threshold_ratio")
+TABLE_STALE_AT = MetricSeries("hourglass_aggregator_table_stale_timestamp_seconds")
+TABLE_DUE_AT = MetricSeries("hourglass_aggregator_table_due_timestamp_seconds")
 CONFIRMATIONS = MetricSeries("hourglass_aggregator_setting", {"name": "chain.confirmations"})
 
 
@@ -241,18 +243,36 @@ RULES = (
         "key. To block the operator from the bus, see docs/operators/secure-the-bus.md#flood-protection.",
     ),
     Rule(
+        "HourglassTableOverdue",
+        Now() - TABLE_DUE_AT > 0,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "The next operator table of set {{ $labels.operator_set }} is {{ $value | humanizeDuration }} overdue.",
+        "Report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when.",
+    ),
+    Rule(
         "HourglassTableGoingStale",
-        (MetricSeries("hourglass_aggregator_table_stale_timestamp_seconds") - Now() < 6 * HOUR_S)
-        # Alert only if phases ran in the last hour. Otherwise a stale table has no effect.
-        & Ignoring(
-            Increase(MetricSeries("hourglass_aggregator_phases_total"), HOUR_S) > 0,
-            ("operator_set", "outcome"),
+        (TABLE_STALE_AT - Now() < 6 * HOUR_S)
+        # The longer notice applies only if no punctual table can come in time.
+        | (
+            (TABLE_STALE_AT - Now() < 2 * DAY_S)
+            & ((Now() - TABLE_DUE_AT > 0) | (TABLE_STALE_AT < TABLE_DUE_AT))
         ),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The operator table of set {{ $labels.operator_set }} goes stale in {{ $value | humanizeDuration }}.",
-        "Once the table is stale, no phase of this operator set can start. Request an operator table update on "
-        "this chain.",
+        "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If a table is overdue, "
+        "report that to EigenLayer. Otherwise, the author must shorten the phase's timeout.",
+    ),
+    Rule(
+        "HourglassTableRejected",
+        # Not critical, because any creator can schedule a workflow that no table satisfies.
+        MetricSeries("hourglass_aggregator_table_rejected") > 0,
+        MINUTE_S,
+        AlertSeverity.WARNING,
+        "A feed or a phase cannot use the latest operator table of set {{ $labels.operator_set }}: "
+        "{{ $labels.reason }}.",
+        "`hourglass health URL` shows the workflow and the limit. Work resumes with the next table that meets it.",
     ),
     Rule(
         "HourglassBalanceLow",

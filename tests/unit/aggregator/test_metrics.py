@@ -16,9 +16,10 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import ResponseTimes, StepTimes
 from aggregator.metrics import MIN_PHASE_SAMPLES, PARTICIPATION_WINDOW
-from aggregator.participation import IDLE_AFTER_S, operator_table_metrics, participation_metrics
+from aggregator.participation import operator_table_metrics, participation_metrics
 from aggregator.phases_at_risk import open_phase_metrics
 from aggregator.status_report import NodeReport
+from aggregator.table_needs import IDLE_AFTER_S, list_running_needs
 from aggregator.work.phases import CLOSED_SESSION_TTL_S, MAX_CLOSED_SESSIONS, PhaseWork
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.monitoring.readiness import CHECK_TIMEOUT_S
@@ -183,14 +184,15 @@ def test_a_set_that_is_asked_no_more_is_forgotten() -> None:
     assert sessions_after([(SELDOM, CLOSED_SESSION_TTL_S + 1), (BUSY, 0.0)]) == [1]
 
 
-def test_a_table_that_no_phase_needs_any_more_may_go_stale() -> None:
-    retired, used = worked(replace(table(SELDOM), max_staleness_s=60), EVERYBODY), worked(table(), EVERYBODY)
-    retired.seconds_since_close = 2 * IDLE_AFTER_S
-    newest, stale = operator_table_metrics([retired, used])
+async def test_a_table_that_no_phase_needs_any_more_may_go_stale() -> None:
+    (newest,) = operator_table_metrics([worked(table(SELDOM), EVERYBODY), worked(table(), EVERYBODY)])
     assert len(newest.samples) == 2
-    assert stale.samples == []
+    session = SimpleNamespace(terms=SimpleNamespace(operator_set=SELDOM, is_declined=False))
+    retired = SimpleNamespace(session=session, closed_at=0.0, seconds_since_close=2 * IDLE_AFTER_S)
+    arguments: Any = [SimpleNamespace(all_drivers=lambda: [retired])], None, None
+    assert await list_running_needs(*arguments) == []
     retired.seconds_since_close = IDLE_AFTER_S / 2
-    assert len(list(operator_table_metrics([retired, used]))[1].samples) == 1
+    assert [need.operator_set for need in await list_running_needs(*arguments)] == [SELDOM]
 
 
 def test_an_endpoint_that_never_answers_keeps_no_number_back() -> None:
