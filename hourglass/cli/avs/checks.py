@@ -10,6 +10,7 @@ from hourglass.avs.steps import make_plan
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.cli.avs.feed_checks import check_feed_tables
 from hourglass.cli.avs.outputs import network_settings
 from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
 from hourglass.cli.avs.slashing_checks import check_slashing
@@ -54,6 +55,7 @@ async def run_checks(
                 ("value at risk", about, stake.check_value_at_risk()),
             ]
         checks += [
+            ("tables", "feeds", check_feed_tables(deployment, source, network.chain)),
             ("starters", "", check_listed_schedules(source, network)),
             ("confirmations", "", check_confirmations(deployment, source)),
             ("consumers", "", check_consumers(deployment, source, network.chain)),

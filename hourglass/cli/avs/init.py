@@ -31,6 +31,7 @@ chain: # the state machine's chain; `fees` and the slashing of double-signing ne
 {source}
 chains: # destination chains
   - operator_set: 1
+    max_table_age_s: 12d13h # as max_staleness_s, so that deliveries last as long as the tables
 {destination}
 
 operator_sets:
@@ -38,7 +39,7 @@ operator_sets:
     curve: bn254
     strategies: ["{strategy}"]
     min_stake: 100 ether # the least total stake, in shares
-    max_staleness_s: 12d13h # a stream can then run for five days on a weekly table that is half a day late
+    max_staleness_s: 12d13h # a stream of three days can then start on a weekly table that is two days late
 operators: {operators} # the accounts that may register
 aggregators: {aggregators}
 aggregator_urls: {aggregator_urls} # each aggregator's status API, by account, for authors and payers

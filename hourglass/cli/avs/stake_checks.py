@@ -13,12 +13,14 @@ from hourglass.avs.probes import probe_calculator
 from hourglass.avs.slasher import WAD
 from hourglass.avs.values import format_shares
 from hourglass.certificate.certification import AnyTable
-from hourglass.certificate.table_rule import table_lifetime
+from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
 from hourglass.cli.avs.slashing_checks import describe_tolerances, find_free_forgery, find_obstacle
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
+from hourglass.cli.doctor.verifier_tables import grade_table
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -51,6 +53,8 @@ class Use:
     name: str
     threshold: int
     min_stake: int
+    timeout_s: int = 0
+    """The timeout of a workflow's phase, or 0 for a destination chain."""
 
 
 @dataclass(slots=True)
@@ -85,7 +89,12 @@ class StakeChecks:
         """Return the on-chain requirements of the destination chains and the workflows' latest versions."""
         if self._uses is None:
             uses = [
-                Use(f"workflow {workflow.definition.name}", phase.consensus_threshold, phase.required_stake)
+                Use(
+                    f"workflow {workflow.definition.name}",
+                    phase.consensus_threshold,
+                    phase.required_stake,
+                    phase.timeout_s,
+                )
                 for workflow in await read_latest_workflows(self.source, self._history)
                 for index, phase in enumerate(workflow.definition.phases)
                 if phase.consensus_threshold and workflow.operator_set(PhaseIndex(index)) == self.key
@@ -144,20 +153,16 @@ class StakeChecks:
         source, next_staleness_s = self.deployment.source, await self._staleness_s()
         for site in (source, *self.destinations):
             verifier, where = site.eigenlayer(f"{self.entry.curve}_verifier"), f"on chain {site.chain_id}"
-            if not (
-                timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", self.key)
-            ):
+            if (latest := await TableChecker().read(site.chain, TableId(self.key, LATEST), verifier)) is None:
                 yield fails(f"There is no table {where}.", Reason.TABLE_UNAVAILABLE, MORE_STAKE_ADVICE)
                 continue
-            staleness_s = await site.read("OperatorTable", verifier, "maxOperatorTableStaleness", self.key)
             holder = site.addresses["state_machine" if site is source else "deliveries"]
             own_s = await site.chain.view_or_none(site.chain.machine, holder, "maxTableAge") or 0
-            age_s = (await site.chain.head()).timestamp - timestamp
-            yield grade_expiry(where, age_s, (staleness_s, next_staleness_s), own_s)
-            totals = await site.chain.view_or_none(
-                load_contract("OperatorTable"), verifier, "getTotalStakeWeights", self.key, timestamp
-            )
-            if (total := totals[0] if totals else 0) < self.entry.min_stake:
+            yield grade_expiry(where, latest, next_staleness_s, own_s)
+            if site is source and judge_table(latest, TableLimits(max_age_s=own_s)).is_accepted:
+                for result in _grade_starts(await self.uses(), latest, own_s):
+                    yield result
+            if (total := latest.total_stake or 0) < self.entry.min_stake:
                 seen = f"The table {where} has {format_shares(total)}, less than `min_stake`."
                 yield fails(seen, advice=MORE_STAKE_ADVICE)
 
@@ -267,16 +272,27 @@ class StakeChecks:
         return int((await site.read(TABLE_REGISTRY, registry, "getOperatorSetConfig", self.key))[1])
 
 
-def grade_expiry(where: str, age_s: int, staleness_s: tuple[int, int], own_limit_s: int) -> CheckResult:
+def _grade_starts(uses: Iterable[Use], latest: TableFacts, max_age_s: int) -> Iterator[CheckResult]:
+    """Warn of each workflow with a phase that cannot start. It is no failure, because it may be unused."""
+    verdicts = {
+        use.name: verdict
+        for use in uses
+        for limits in [TableLimits(max_age_s=max_age_s, min_stake=use.min_stake, needed_s=use.timeout_s)]
+        if use.timeout_s and not (verdict := judge_table(latest, limits)).is_accepted
+    }
+    for name, verdict in verdicts.items():
+        yield warns(f"A phase of {name} cannot start. {verdict.detail}", verdict.reason)
+
+
+def grade_expiry(where: str, latest: TableFacts, next_staleness_s: int, own_limit_s: int) -> CheckResult:
     """Grade a table by the verifier's current and next limit, and by the limit of the AVS's own contract."""
-    lifetime_s, advice = (
-        table_lifetime(staleness_s[0], own_limit_s),
-        "Set `max_staleness_s` and `max_table_age_s`.",
-    )
-    if lifetime_s and age_s > lifetime_s:
-        return fails(f"The table {where} expired {age_s - lifetime_s:,} s ago.", Reason.TABLE_STALE)
-    if all(staleness_s):
-        return passes(f"The table {where} expires in {lifetime_s - age_s:,} s.")
+    limits, advice = TableLimits(max_age_s=own_limit_s), "Set `max_staleness_s` and `max_table_age_s`."
+    problem, expiry = grade_table(latest, limits), judge_table(latest, limits).valid_until
+    # The caller reports too little stake, with the AVS file's minimum.
+    if problem is not None and problem.reason is not Reason.REQUIRED_STAKE_NOT_MET and expiry is not None:
+        return replace(problem, seen=f"{where.capitalize()}: {problem.seen}")
+    if expiry is not None and latest.staleness_s and next_staleness_s:
+        return passes(f"The table {where} expires in {expiry - latest.as_of:,} s.")
     if own_limit_s:
         return warns(
             f"Tables {where} never expire for contracts that call the verifier directly.", advice=advice

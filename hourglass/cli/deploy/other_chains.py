@@ -21,7 +21,7 @@ from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
-from hourglass.operations.feeds.limits import choose_min_stake, parse_table_age
+from hourglass.operations.feeds.limits import avs_table_age, choose_min_stake, parse_table_age
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
@@ -112,6 +112,10 @@ async def remote_deliveries(
         print_note(
             "! The latest operator table is older than --max-table-age. Results cannot be delivered until a new "
             "table is published."
+        )
+    if limits.max_table_age_s < (avs_age_s := avs_table_age(state)):
+        print_note(
+            f"! If a table is missed, deliveries stop before the AVS does. `--max-table-age {avs_age_s}s` matches it."
         )
     payer = await _connect_payer(context, rpc_url)
     destination = payer.chain

@@ -56,14 +56,14 @@ MinStakeOption = Annotated[
         min=1,
         max=2**256 - 1,
         help="The feed rejects operator tables with less total stake, in the table's units. Default: "
-        "half of the current stake, or the phase's required stake if that is more.",
+        "the phase's required stake, or without one, half of the current stake.",
     ),
 ]
 TableAgeOption = Annotated[
     str | None,
     typer.Option(
-        help="The maximum age of an operator table that the feed accepts; at most 13d. Default: 10d, "
-        "or more if the stream's timeout requires it."
+        help="The maximum age of an operator table that the feed accepts; at most 13d. Default: the AVS's own "
+        "limit, but at least 10d, or more if the stream's timeout requires it."
     ),
 ]
 

@@ -27,6 +27,7 @@ from hourglass.cli.doctor.released_contracts import (
 )
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
+from hourglass.cli.doctor.verifier_tables import grade_table, read_feed_trust
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
@@ -213,6 +214,10 @@ class _ContractScanner:
             if not await chain.has_code(address):
                 results.append(unclear(f"There is no contract at {place}.", advice="Check the address."))
                 continue
+            feed = await read_feed_trust(chain, address)
+            if feed and (problem := grade_table(await feed.read_latest(), feed.limits)):
+                # A warning, because the feed may be another creator's.
+                results.append(warns(problem.seen, problem.reason, problem.advice, about=f"Feed {place}"))
             build = await identify_deployment(chain, address)
             if build is None or (flaws := known_flaws(build, is_destination=is_destination)) is None:
                 self.unknown.append(place)

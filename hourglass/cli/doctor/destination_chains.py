@@ -25,6 +25,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import (
     open_remote_deliveries,
 )
 from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.delivery.contracts.reports_port import receiver_limits
 from hourglass.reasons import Reason
 
 
@@ -83,5 +84,6 @@ async def check_remote_deliveries(
         advice = "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network file."
         return fails(message, Reason.CONTRACT_MISSING, advice)
     return await check_trusted_set(
-        source_chain, TrustedSet(remote.chain, terms.verifier, terms.operator_set, terms.limits)
+        source_chain,
+        TrustedSet(remote.chain, terms.verifier, terms.operator_set, receiver_limits(terms.limits)),
     )

@@ -3,19 +3,15 @@
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from typing import Any
 
 from aggregator.config import AggregatorConfig
-from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.cli.doctor.contracts import find_consumers
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
-from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
+from hourglass.cli.doctor.verifier_tables import check_trusted_set, read_feed_trust
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
-from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import Address
 
 
 async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckResult]:
@@ -40,29 +36,7 @@ async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckRes
         for chain_id, address in consumers:
             about = f"{address} on chain {chain_id}"
             try:
-                if chain_id in chains and (
-                    trusted := await _read_trusted_operator_set(chains[chain_id], address)
-                ):
+                if chain_id in chains and (trusted := await read_feed_trust(chains[chain_id], address)):
                     yield replace(await check_trusted_set(source_chain, trusted), about=about)
             except HourglassError as error:
                 yield CheckResult.from_error(error, CheckStatus.FAILS, about)
-
-
-async def _read_trusted_operator_set(chain: EvmChain, feed: Address) -> TrustedSet | None:
-    """Return the operator set that a `StreamFeed` trusts, or None if the contract is another type of consumer."""
-    source = await _read_views(chain, feed, "verifier", "avs", "operatorSetId")
-    if source is None:
-        return None
-    verifier, avs, number = source
-    limits = await _read_views(chain, feed, "minStake", "maxTableAge")
-    return TrustedSet(chain, verifier, OperatorSetId(avs, number), RemoteLimits(*limits) if limits else None)
-
-
-async def _read_views(chain: EvmChain, feed: Address, *functions: str) -> list[Any] | None:
-    """Call the feed's view functions and return their values, or None if any of the functions is missing."""
-    values: list[Any] = []
-    for function in functions:
-        if (returned := await chain.view_or_none(load_contract("StreamFeed"), feed, function)) is None:
-            return None
-        values.append(returned)
-    return values

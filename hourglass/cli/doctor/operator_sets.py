@@ -6,12 +6,14 @@ from dataclasses import replace
 from hourglass.certificate.certification import AnyTable, registered_key
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.operator_table import CurveType
+from hourglass.certificate.table_rule import TableFacts, TableLimits
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, warns
+from hourglass.cli.doctor.verifier_tables import grade_table
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.events import PhaseStarted
@@ -19,15 +21,9 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 
 RECENT_BLOCKS = BlockSpan(2_000, 1_000)
 """The block range to search for recent phases. Most endpoints serve this range in a single request."""
-STALE_WARNING_S = 6 * 3_600
-"""The check warns if an operator table expires within this many seconds.
-
-For a short-lived table, a quarter of the table's lifetime is used if that is less.
-"""
 ALLOCATE_ADVICE = "Allocate stake to the operator set, and wait for its next table."
 JOIN_ECDSA_ADVICE = "Join the replacement operator set, which uses ECDSA keys: docs/operators/leave-bn254.md."
 REMOVE_SET_ADVICE = "Remove the operator set from the settings once the operator is in a set with ECDSA keys."
-TRANSPORT_ADVICE = "Request a new stake table for the operator set before then."
 
 
 async def active_operator_sets(resources: NodeResources) -> tuple[OperatorSetId, ...]:
@@ -97,16 +93,18 @@ def _evaluate_operator_set(state: OperatorSetState, head: Block, resources: Node
 
 def check_table_freshness(state: OperatorSetState, head: Block) -> CheckResult | None:
     """Return a failure if the latest operator table is stale, a warning if it will be soon, or otherwise None."""
-    if state.fresh_until is None:
+    if (at := state.reference_timestamp) is None:
         return None
-    remaining_s = state.fresh_until - head.timestamp
-    if remaining_s < 0:
-        return fails(f"Its table went stale {-remaining_s / 3_600:.1f} h ago.", Reason.TABLE_STALE)
-    if remaining_s < min(STALE_WARNING_S, state.lifetime_s / 4):
-        return warns(
-            f"Its table goes stale in {remaining_s / 3_600:.1f} h.", Reason.TABLE_STALE, TRANSPORT_ADVICE
-        )
-    return None
+    # Other checks judge the stake and the root.
+    facts = TableFacts(
+        as_of=head.timestamp,
+        timestamp=at,
+        latest=at,
+        total_stake=1,
+        staleness_s=state.max_staleness_s,
+        interval_s=state.renewed_every_s,
+    )
+    return grade_table(facts, TableLimits(max_age_s=state.max_table_age_s))
 
 
 def check_bn254_cutoff(state: OperatorSetState, head: Block) -> CheckResult | None:

@@ -1,17 +1,19 @@
 """Checks the operator table against which a contract verifies certificates, on any chain."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from hourglass.certificate.operator_set_checks import OperatorSetState
+from hourglass.certificate.table_rule import Remedy, TableFacts, TableLimits, judge_table
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.tables.roots import root_is_disabled
-from hourglass.cli.doctor.operator_sets import check_table_freshness
-from hourglass.cli.doctor.results import CheckResult, fails, passes
-from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
+from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, warns
+from hourglass.common.timestamps import format_timestamp
+from hourglass.extensions.delivery.contracts.stream_feed import read_table_limits
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
+STALE_WARNING_S = 6 * 3_600
+"""A check warns if a table expires within this many seconds, or within a quarter of its lifetime if that is less."""
 TRANSPORT_ADVICE = "Request that a new operator table be transported to that chain."
 
 
@@ -22,8 +24,41 @@ class TrustedSet:
     chain: EvmChain
     verifier: Address
     operator_set: OperatorSetId
-    limits: RemoteLimits | None
-    """The minimum stake and maximum table age. None for contracts of earlier releases, which have no limits."""
+    limits: TableLimits
+
+    async def read_latest(self) -> TableFacts | None:
+        """Return the set's latest table on the contract's chain, or None if there is none. Raises ChainError."""
+        return await TableChecker().read(self.chain, TableId(self.operator_set, LATEST), self.verifier)
+
+
+async def read_feed_trust(chain: EvmChain, feed: Address) -> TrustedSet | None:
+    """Return the operator set that a stream feed trusts, or None for another contract. Raises ChainError."""
+    values = []
+    for view in ("tableOverlap", "verifier", "avs", "operatorSetId"):
+        if (value := await chain.view_or_none(load_contract("StreamFeed"), feed, view)) is None:
+            return None
+        values.append(value)
+    _, verifier, avs, number = values
+    return TrustedSet(chain, verifier, OperatorSetId(avs, number), await read_table_limits(chain, feed))
+
+
+def grade_table(latest: TableFacts | None, limits: TableLimits) -> CheckResult | None:
+    """Return a failure if a contract rejects the latest table, a warning if it soon may, or otherwise None."""
+    if latest is None:
+        return fails(
+            "The set has no stake table on that chain yet.", Reason.TABLE_UNAVAILABLE, TRANSPORT_ADVICE
+        )
+    verdict = judge_table(latest, limits)
+    if not verdict.is_accepted:
+        return fails(verdict.detail, verdict.reason, verdict.advice)
+    seen, advice = f"The latest table is of {format_timestamp(latest.timestamp)}.", Remedy.AWAIT_TABLE.value
+    if (until := verdict.valid_until) is not None:
+        seen += f" A newer one is needed in {(until - latest.as_of) / 3_600:.1f} h."
+        if until - latest.as_of < min(STALE_WARNING_S, (until - latest.timestamp) / 4):
+            return warns(seen, Reason.TABLE_STALE, advice)
+    if latest.overdue_at is not None and latest.as_of > latest.overdue_at:
+        return warns(seen, Reason.TABLE_OVERDUE, advice)
+    return None
 
 
 async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResult:
@@ -32,33 +67,14 @@ async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResul
     The table must be valid on the contract's chain, and readable on the source chain. Each chain decides separately
     whether a table is disabled or too old.
     """
-    chain, verifier, operator_set = trusted.chain, trusted.verifier, trusted.operator_set
-    abi, limits = load_contract("OperatorTable"), trusted.limits or RemoteLimits(0, 0)
-    (timestamp,) = await chain.view(abi, verifier, "latestReferenceTimestamp", operator_set)
-    if not timestamp:
-        return fails(
-            f"Set {operator_set} has no stake table on that chain yet.",
-            Reason.TABLE_UNAVAILABLE,
-            TRANSPORT_ADVICE,
-        )
-    if await root_is_disabled(chain, verifier, timestamp):
-        message = f"EigenLayer has disabled the root of the latest table of set {operator_set} on that chain."
-        return fails(message, Reason.TABLE_DISABLED, TRANSPORT_ADVICE)
-    table = await source.operator_table(operator_set, timestamp)
-    if (total := table.total_weights[0]) < limits.min_stake:
-        message = f"Set {operator_set} holds {total:,} stake, but the contract requires {limits.min_stake:,}."
-        return fails(message, Reason.REQUIRED_STAKE_NOT_MET, "Allocate more stake to the operator set.")
-    (staleness_s,) = await chain.view(abi, verifier, "maxOperatorTableStaleness", operator_set)
-    state = OperatorSetState(
-        operator_set,
-        timestamp,
-        staleness_s,
-        table.total_weights,
-        table,
-        max_table_age_s=limits.max_table_age_s,
+    latest, operator_set = await trusted.read_latest(), trusted.operator_set
+    problem = grade_table(latest, trusted.limits)
+    if problem is not None:
+        problem = replace(problem, seen=f"Set {operator_set}: {problem.seen}")
+        if problem.verdict is CheckStatus.FAILS:
+            return problem
+    assert latest is not None
+    table = await source.operator_table(operator_set, ReferenceTimestamp(latest.timestamp))
+    return problem or passes(
+        f"The table on that chain has {len(table.operators)} operators of set {operator_set}."
     )
-    if (problem := check_table_freshness(state, await chain.head())) is not None:
-        return CheckResult(
-            problem.verdict, f"Set {operator_set}: {problem.seen}", problem.reason, TRANSPORT_ADVICE
-        )
-    return passes(f"The table on that chain has {len(table.operators)} operators of set {operator_set}.")

@@ -177,6 +177,7 @@ async def _design_stream_feed(
             connects=False,
             min_stake=min_stake,
             max_table_age=config.max_table_age,
+            keeps_earlier=False,  # The plan has found any existing feed, and shown the new one's limits.
         )
         if keyed is not None:
             return (await deploy_keyed_feed(site, registered, index, options)).deployed.address

@@ -15,20 +15,25 @@ A smaller value is probably a mistake, such as typing "10" when "10d" was meant.
 def choose_min_stake(given: int | None, state: OperatorSetState, required: int = 0) -> int:
     """Return the minimum stake that a contract will require of an operator table.
 
-    A value given by the user takes priority. The default is half of the operator set's stake, or `required` if that is
-    larger.
+    A value given by the user takes priority. The default is `required`, so that the contract accepts every table under
+    which the phase runs. Without that, it is half of the operator set's stake.
 
     Raises:
         ConfigError: The operator set's total stake is below the minimum.
     """
     total = state.total_weights[0]
-    minimum = given or max(default_min_stake(total), required, 1)
+    minimum = given or required or max(default_min_stake(total), 1)
     if minimum > total:
         raise invalid_config_error(
             f"The minimum stake is {minimum:,}, but operator set {state.operator_set} holds {total:,}: the contract "
             "would reject every certificate. Lower --min-stake, or have more stake allocated."
         )
     return minimum
+
+
+def avs_table_age(state: OperatorSetState) -> int:
+    """Return the age up to which the AVS uses tables, or 0 if it has set none that ends while stake is slashable."""
+    return state.lifetime_s if 0 < state.max_staleness_s <= MAX_TABLE_AGE_S else 0
 
 
 def parse_table_age(text: str) -> int:

@@ -3,14 +3,16 @@
 from dataclasses import dataclass
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
+from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.codec import load_contract
-from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
+from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S, default_min_stake
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.feeds.bounds import Bounds
-from hourglass.operations.feeds.limits import choose_min_stake, parse_table_age
+from hourglass.operations.feeds.limits import avs_table_age, choose_min_stake, parse_table_age
 from hourglass.operations.feeds.site import DeployedContract, Site
 from hourglass.operations.feeds.subscribing import connect_consumer, require_policy_of
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
@@ -20,8 +22,8 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime, Opera
 from hourglass.workflow.series import keyed_plan_of, stream_format_of
 from hourglass.workflow.streams import StreamFormat
 
-TABLE_OVERLAP_S = 8 * 86_400
-"""Seconds for which a feed still accepts an operator table after a newer table has replaced it."""
+EARLIER_OVERLAP_S = 8 * DAY_S
+"""The `tableOverlap` of the feeds that releases up to 0.7.0 deployed."""
 TRANSPORT_DELAY_S = DAY_S
 """Extra seconds added to the default of `--max-table-age`, in case EigenLayer publishes the next operator table late.
 """
@@ -41,6 +43,8 @@ class FeedOptions:
     connects: bool
     min_stake: int | None = None
     max_table_age: str | None = None
+    keeps_earlier: bool = True
+    """Return a feed that these options deployed with the defaults of releases up to 0.7.0, if there is one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,12 +105,7 @@ async def _deploy_feed(
         )
     verifier, is_ecdsa = await find_verifier(source_chain, operator_set.avs, operator_set.number)
     state = await operator_set_state(source_chain, operator_set, with_members=False)
-    limits = (
-        choose_min_stake(options.min_stake, state, stream_phase.required_stake),
-        choose_table_age(options.max_table_age, stream_phase, state),
-    )
-    if warning := expiry_warning(limits[1], stream_phase, state, (await source_chain.head()).timestamp):
-        payer.progress.note(f"! {warning}")
+    limits = choose_limits(options, stream_phase, state)
     await require_verifier(payer.chain, verifier)
     source = (
         source_chain.chain_id,
@@ -119,23 +118,41 @@ async def _deploy_feed(
         str(verifier),
         is_ecdsa,
         stream_phase.consensus_threshold,
-        TABLE_OVERLAP_S,
     )
-    if options.policy is None:
-        arguments = source, registered.version, options.bounds[0], *own, limits
-        code = load_contract("StreamFeedWithLimits").encode_creation_code(*arguments)
-    else:
-        trusted = await require_policy_of(payer, options.policy, registered, options.connects)
-        await _check_quorum(trusted, operator_set, stream_phase.consensus_threshold, limits[0])
-        code = load_contract(name).encode_creation_code(
-            source, limits, str(trusted.address), options.bounds, *own
+
+    def encode(chosen: TableLimits) -> bytes:
+        stream, quorum = (*source, chosen.overlap_s), (chosen.min_stake, chosen.max_age_s)
+        if options.policy is None:
+            arguments = stream, registered.version, options.bounds[0], *own, quorum
+            return load_contract("StreamFeedWithLimits").encode_creation_code(*arguments)
+        return load_contract(name).encode_creation_code(
+            stream, quorum, str(options.policy), options.bounds, *own
         )
-    deployed = await site.deploy(name, code)
+
+    earlier = earlier_limits(options, stream_phase, state)
+    if (
+        options.keeps_earlier
+        and earlier != limits
+        and await payer.chain.has_code(compute_create2_address(encode(earlier)))
+    ):
+        limits = earlier
+        payer.progress.note(
+            "! This feed exists with an earlier release's limits, under which a late operator table can stop it. To "
+            "deploy a successor, pass another --max-table-age, such as the AVS's `max_staleness_s`."
+        )
+    if warning := expiry_warning(
+        limits.max_age_s, stream_phase, state, (await source_chain.head()).timestamp
+    ):
+        payer.progress.note(f"! {warning}")
+    if options.policy is not None:
+        trusted = await require_policy_of(payer, options.policy, registered, options.connects)
+        await _check_quorum(trusted, operator_set, stream_phase.consensus_threshold, limits.min_stake)
+    deployed = await site.deploy(name, encode(limits))
     if options.connects:
         await connect_consumer(
             site.source, registered, index, Consumer(deployed.address, chain_id=site.destination_id)
         )
-    return StreamFeed(deployed, stream_phase.name, *limits)
+    return StreamFeed(deployed, stream_phase.name, limits.min_stake, limits.max_age_s)
 
 
 def check_format(phase: PhaseDefinition, has_policy: bool) -> None:
@@ -166,15 +183,38 @@ async def _check_quorum(
         ) from error
 
 
+def choose_limits(options: FeedOptions, phase: PhaseDefinition, state: OperatorSetState) -> TableLimits:
+    """Return a new feed's limits. Raises ConfigError.
+
+    The overlap equals the age, so that the arrival of a late table never stops a running stream.
+    """
+    age_s = choose_table_age(options.max_table_age, phase, state)
+    min_stake = choose_min_stake(options.min_stake, state, phase.required_stake)
+    return TableLimits(max_age_s=age_s, min_stake=min_stake, overlap_s=age_s)
+
+
+def earlier_limits(options: FeedOptions, phase: PhaseDefinition, state: OperatorSetState) -> TableLimits:
+    """Return the limits that releases up to 0.7.0 chose, on which the addresses of their feeds depend."""
+    given = options.max_table_age
+    return TableLimits(
+        max_age_s=_needed_age(phase, state) if given is None else parse_table_age(given),
+        min_stake=options.min_stake
+        or max(default_min_stake(state.total_weights[0]), phase.required_stake, 1),
+        overlap_s=EARLIER_OVERLAP_S,
+    )
+
+
 def choose_table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
-    """Parse `--max-table-age`, or choose a default that is long enough for the stream's executions.
+    """Parse `--max-table-age`, or choose a default that covers the AVS's tables and the stream's executions.
 
     Raises ConfigError if the given age is invalid.
     """
-    if given is None:
-        needed_s = state.renewed_every_s + phase.timeout_s + TRANSPORT_DELAY_S
-        return min(max(DEFAULT_TABLE_AGE_S, needed_s), MAX_TABLE_AGE_S)
-    return parse_table_age(given)
+    return max(avs_table_age(state), _needed_age(phase, state)) if given is None else parse_table_age(given)
+
+
+def _needed_age(phase: PhaseDefinition, state: OperatorSetState) -> int:
+    needed_s = state.renewed_every_s + phase.timeout_s + TRANSPORT_DELAY_S
+    return min(max(DEFAULT_TABLE_AGE_S, needed_s), MAX_TABLE_AGE_S)
 
 
 def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, now: ChainTime) -> str:

@@ -48,11 +48,12 @@ class FeedConfig(StrictModel):
     price_id: Word | None = None
     """For a stream of single values, the price ID of the Pyth interface, in quotes. Default: 32 zero bytes."""
     min_stake: int | None = Field(default=None, ge=1, lt=2**256)
-    """For a stream, the least total stake of an operator table, in the table's units. Default: half of the stake at
-    deployment, or the phase's `required_stake` if that is more.
+    """For a stream, the least total stake of an operator table, in the table's units. Default: the phase's
+    `required_stake`, or without one, half of the stake at deployment.
     """
     max_table_age: str | None = None
-    """For a stream, the greatest age of an operator table; at most 13d. Default: 10d, or more if the stream needs it.
+    """For a stream, the greatest age of an operator table; at most 13d. Default: the AVS's own limit, but at least
+    10d, or more if the stream needs it.
     """
     gas_limit: int = Field(default=DEFAULT_CONSUMER_GAS, ge=1, le=MAX_CONSUMER_GAS)
     """The gas limit of each update, as in `Consumer`."""

@@ -23,8 +23,10 @@ LOCAL_DELAY_S = 1
 
 
 def with_project_references(project: ProjectConfig, network: References, chain_id: int) -> References:
-    """Add `$owner`, `$no_payload` and `$any_payload` to a network's references, for contracts on this chain."""
-    added: dict[str, Address | bytes] = {"no_payload": keccak(b""), "any_payload": bytes(WORD_BYTES)}
+    """Add `$owner`, the payload hashes and the policies' stakes to a network's references, for this chain."""
+    added: dict[str, Address | int | bytes] = {"no_payload": keccak(b""), "any_payload": bytes(WORD_BYTES)}
+    # A feed rejects a minimum of zero.
+    added |= {f"{name}.min_stake": policy.min_stake or 1 for name, policy in project.policies.items()}
     if network.get("source_chain_id") == LOCAL_CHAIN and isinstance(
         creator := network.get("creator"), Address
     ):

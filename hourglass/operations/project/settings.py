@@ -51,6 +51,7 @@ class ProjectConfig(StrictModel):
     and $creator is the account that deploys and registers. $deliveries, $guard, $state_machine, $avs, $verifier,
     $ecdsa_verifier and $source_chain_id come from the network. $owner is the chain's entry in `owners`, and
     $no_payload and $any_payload are the payload hashes with which a consumer accepts an empty payload or any.
+    $POLICY.min_stake is a policy's `min_stake`, or 1 if it has none.
     For a bytes32, keccak(TEXT) is the hash of a text, such as a workflow's name.
     """
     destination_contracts: dict[str, ContractSpec] = Field(default={})

@@ -17,9 +17,9 @@ contracts:
     - GuardedStreamFeed
     # The stream: chain, state machine, creator, workflow, phase index, payload and operator set. Then its verifier, true if the
     # set uses ECDSA, the threshold in basis points, and the seconds for which a replaced operator table stays valid.
-    - [$source_chain_id, $state_machine, $creator, keccak(service-name), 0, $no_payload, [$avs, 1], $verifier, false, 6667, 691200]
-    # The operator table's least stake, which must be at least Policy's `min_stake`, and its greatest age in seconds.
-    - [1, 864000]
+    - [$source_chain_id, $state_machine, $creator, keccak(service-name), 0, $no_payload, [$avs, 1], $verifier, false, 6667, 1123200]
+    # The operator table's least stake, and its greatest age in seconds. With 13 days here and above, the AVS's own limit decides.
+    - [$Policy.min_stake, 1123200]
     - $Policy
     # Bounds: a value is at most 60 s old, reads revert after 7,200 s, and the price may drift by 1,000 basis points per 300 s.
     # The last entry would allow zero and negative prices.
@@ -32,8 +32,8 @@ contracts:
   MarketFeed:
     - KeyedFeed
     # The arguments are those of Feed, up to the decimals.
-    - [$source_chain_id, $state_machine, $creator, keccak(service-name-markets), 0, $no_payload, [$avs, 1], $verifier, false, 6667, 691200]
-    - [1, 864000]
+    - [$source_chain_id, $state_machine, $creator, keccak(service-name-markets), 0, $no_payload, [$avs, 1], $verifier, false, 6667, 1123200]
+    - [$MarketPolicy.min_stake, 1123200]
     - $MarketPolicy
     - [60, 3600, 1000, 300, false]
     - 8 # decimals

@@ -16,6 +16,7 @@ from typer.testing import CliRunner
 from hourglass.avs.control import Strength, find_control
 from hourglass.avs.deployment import MACHINE, TIMELOCK
 from hourglass.certificate.digests import workflow_id
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.cli.avs import stake_checks
@@ -234,7 +235,10 @@ def test_limits_are_graded_at_their_boundaries() -> None:
     graded = [grade_concentration(weights, [6_667]).verdict.value for weights in stakes]
     assert graded == ["fails", "warns", "warns", "passes"]
     assert [grade_value(200, 50, 5_000, value).verdict.value for value in (49, 50)] == ["passes", "fails"]
-    assert [grade_expiry("", age_s, (20, 20), 10).verdict.value for age_s in (10, 11)] == ["passes", "fails"]
+    aged = [
+        TableFacts(as_of=age_s, timestamp=0, latest=0, total_stake=1, staleness_s=20) for age_s in (7, 10, 11)
+    ]
+    assert [grade_expiry("", table, 20, 10).verdict.value for table in aged] == ["passes", "warns", "fails"]
 
 
 async def launch_with_members(launch: Launch, **settings: Any) -> tuple[RealSafe, Address]:

@@ -172,3 +172,11 @@ def test_the_default_age_covers_a_stream_on_weekly_tables(
     age_s = choose_table_age(None, stream, weekly)
     assert age_s == age_days * DAY_S
     assert bool(expiry_warning(age_s, stream, weekly, ChainTime(0))) is warns
+
+
+@pytest.mark.parametrize(("staleness_days", "age_days"), [(0, 10), (2, 10), (12, 12), (13, 13), (30, 10)])
+def test_the_default_age_follows_an_avs_whose_tables_expire_while_slashable(
+    staleness_days: int, age_days: int
+) -> None:
+    state = OperatorSetState(MAIN_SET_ID, None, staleness_days * DAY_S, (), None, max_table_age_s=13 * DAY_S)
+    assert choose_table_age(None, STREAM, state) == age_days * DAY_S

@@ -23,6 +23,7 @@ from hourglass.certificate.operator_set_checks import (
 )
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS as FULL_BPS
+from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.cli.avs.init import TEMPLATE as AVS_FILE
 from hourglass.operations.project.templates import TEMPLATES, templates
@@ -303,11 +304,14 @@ def test_a_phase_needs_tables_that_outlast_it_also_before_the_next_one(
 
 
 @pytest.mark.parametrize("template", templates())
-def test_a_template_can_start_at_any_time_on_a_new_avs_if_tables_are_half_a_day_late(template: str) -> None:
+def test_a_template_can_start_at_any_time_on_a_new_avs_if_tables_are_two_days_late(template: str) -> None:
     (entry,) = yaml.safe_load(AVS_FILE.partition("\noperator_sets:")[2].partition("\noperators:")[0])
     lasts_s = OperatorSetConfig(**entry | {"strategies": ["0x" + "11" * 20]}).max_staleness_s
     late = replace(
-        state(), max_staleness_s=lasts_s, max_table_age_s=MAX_TABLE_AGE_S, renewed_every_s=15 * DAY_S // 2
+        state(),
+        max_staleness_s=lasts_s,
+        max_table_age_s=MAX_TABLE_AGE_S,
+        renewed_every_s=9 * DAY_S + TRANSPORT_GRACE_S,
     )
     phases = load_workflow(str(TEMPLATES / template / "workflow.py")).compile().phases
     assert "table_too_short" not in {rule for _, _, rule in said(*phases, of=late)}
