@@ -70,7 +70,8 @@ AT_RISK = define_metric(
     "phases_at_risk",
     GAUGE,
     "Open phases that may miss their threshold, because half of their time has passed or recent participation "
-    "predicts too little stake. Excludes CONTINUOUS phases and phases that wait for a condition.",
+    "predicts too little stake. Excludes CONTINUOUS phases. A phase that waits for a condition counts only if "
+    "too many operators report `below_watermark`.",
 )
 INBOX = define_metric("inbox_events", GAUGE, "Events queued in the inboxes of open sessions.")
 FOLLOWED_BLOCK = define_metric("followed_block", GAUGE, "The latest block whose events have been read.")

@@ -547,9 +547,12 @@ class Reason(Enum):
     )
     BELOW_WATERMARK = (
         "below_watermark", Fault.OPERATOR,
-        "The signer refused: the attempt began before the period that the journal covers.",
+        "The signer refused: it may have signed this work before the period that the journal covers.",
         "The journal is new, was restored from a backup, or was unused for longer than `journal_trusted_s`.",
-        "Nothing to do: the agent signs attempts that begin from now on.",
+        (
+            "Streams and new alarms are signed again within two minutes. Any other phase needs a quorum of the other "
+            "operators, or its next attempt. If it has neither, its owner must start a new execution."
+        ),
     )
     EQUIVOCATED = (
         "equivocated", Fault.OPERATOR,

@@ -21,6 +21,7 @@ from aggregator.attempt.events import (
     RecordProblem,
     RefusalReceived,
 )
+from aggregator.attempt.pacing import START_BLOCKS
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.reasons import Reason, reason_by_code
@@ -36,8 +37,12 @@ FORGET_KEY_S = 3_600
 """Seconds after which a key that operators no longer report counts as retired."""
 VAGUE_REASONS = (Reason.NO_ANSWER, Reason.LATE, Reason.STILL_WORKING, Reason.TICK_MISSED)
 """Reasons that do not replace a recent, more specific reason."""
+JOINING_REASONS = (*VAGUE_REASONS, Reason.UNKNOWN_EXECUTION, Reason.ENDPOINT_LAGS, Reason.TICK_NOT_DUE)
+"""Reasons that a healthy operator gives before its endpoint shows the attempt as confirmed."""
 CLOSING_S = 36
 """Seconds in which a stream with `until` should have ended on-chain after its last value: three blocks of Ethereum."""
+LAG_BLOCKS = 4
+"""Blocks by which this node may see a submitted result late: two confirmations, and two of endpoint lag."""
 MAX_LISTED = 10
 """Maximum number of stale keys in a report, and of operators named for each key."""
 
@@ -61,6 +66,7 @@ class _Attendance:
     """The time at which the operator last reported that its handler has no values."""
     unsigned: int = 0
     """The number of values since the operator's latest attestation."""
+    has_signed: bool = False
     problem: Reason = Reason.NO_ANSWER
     problem_at: float = 0.0
 
@@ -108,6 +114,7 @@ class StreamMonitor:
                         known.observation, known.dropped = message.observation.value, message.dropped
                 case AttestationReceived(message) if message.operator in self._operators:
                     self._operators[message.operator].unsigned = 0
+                    self._operators[message.operator].has_signed = True
                 case RefusalReceived(message):
                     # A handler's timeout arrives after its tick, so the session records it only as late.
                     self._record_problem(message.operator, reason_by_code(message.reason_code), now)
@@ -133,12 +140,16 @@ class StreamMonitor:
         state: StreamState = "running" if self._tick else "starting"
         is_closing = ticks.has_alarm or self._tick >= self.schedule.tick_count
         is_idle = self._idle_at > self._value_at and now - self._idle_at <= self._limit_s
-        if now - max(self._value_at, self._idle_at) > (CLOSING_S if is_closing else self._limit_s):
+        closing_s = CLOSING_S + (0 if session.decision is None else LAG_BLOCKS * session.pace.block_s)
+        is_overdue = now - max(self._value_at, self._idle_at) > (closing_s if is_closing else self._limit_s)
+        if is_overdue and (self._tick or not self._awaits_first_quorum(now)):
             state = "stalled" if self._tick else "not_started"
         stale = [(id, key) for id, key in self._missing.items() if self._gap_s(key) >= self._grace_s]
         stale = [] if is_idle else stale
         listed = nsmallest(MAX_LISTED, stale, key=lambda item: (item[1].first_tick, item[1].name))
         lists = self._key_lists(self._value_at) if listed else {}
+        # Once the result is certified, operators are asked for nothing more.
+        asked_at = now if session.decision is None else self._value_at
         health: StreamHealth = {
             "state": state,
             "silent_s": int(now - self._value_at),
@@ -146,7 +157,7 @@ class StreamMonitor:
             "signers": [str(signer) for signer in self._signers],
             "threshold_bps": session.terms.phase.consensus_threshold,
             "observing_bps": self._stake_bps(self._observers(now)),
-            "absent": [absent for operator in self._operators if (absent := self._absence(operator, now))],
+            "absent": [absent for name in self._operators if (absent := self._absence(name, asked_at))],
             "stale_key_count": len(stale),
             "stale_keys": [self._describe_key(id, key, lists) for id, key in listed],
         }
@@ -207,8 +218,21 @@ class StreamMonitor:
         since = now - self._limit_s + self.schedule.interval_s / 2
         return [name for name, one in self._operators.items() if one.observation and one.observed_at >= since]
 
+    def _may_be_joining(self, known: _Attendance, now: float) -> bool:
+        """Return True if the operator may still be waiting for its endpoint to confirm the attempt's start."""
+        session = self.session
+        age_s = max(now - self.opened_at, session.chain_time - session.terms.started_at)
+        is_new = age_s <= START_BLOCKS * session.pace.block_s
+        return is_new and known.problem in JOINING_REASONS
+
+    def _awaits_first_quorum(self, now: float) -> bool:
+        joining = [name for name, known in self._operators.items() if self._may_be_joining(known, now)]
+        return bool(joining) and self._stake_bps(joining) >= self.session.terms.phase.consensus_threshold
+
     def _absence(self, operator: Address, now: float) -> AbsentOperator | None:
         known, interval_s = self._operators[operator], self.schedule.interval_s
+        if not known.has_signed and self._may_be_joining(known, now):
+            return None
         # If all operators fall silent together, the cause is more likely this node's bus or chain connection.
         present_at = max(known.observed_at, min(known.empty_at, self._idle_at))
         is_left_behind = self._heard_at - present_at > interval_s / 2

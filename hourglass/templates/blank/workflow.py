@@ -6,7 +6,7 @@ service = Workflow("service-name", hosts=[])  # list the hosts that handlers rea
 
 
 @service.coordination(
-    operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median, tolerance="1%"
+    operator_set=1, threshold="66.67%", timeout="2m", reduce=stake_weighted_median, tolerance="1%"
 )
 async def agree(ctx: Context) -> int:
     """Return this operator's observation. The result is the stake-weighted median.

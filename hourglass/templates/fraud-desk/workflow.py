@@ -16,15 +16,21 @@ TOKEN, FREEZER = contract_address("Token"), contract_address("Freezer")
 TRANSFER = "Transfer(address,address,uint256)"
 MIXER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"  # the mixer whose deposits are investigated
 MIN_AMOUNT = 50  # the minimum transfer and balance; on a real network, use a few thousand dollars' worth
-LOOK_BACK = "1h"  # how much transfer history operators read
+LOOK_BACK = "100m"  # the transfer history that operators read: an hour, plus the time for retries
 IGNORED_SOURCES = 2  # most people are funded by one or two accounts, so the two largest sources are ignored
 MAX_OTHER_PERCENT = 20  # funds from all other sources may be at most this share of the transfer
 
 desk = Workflow("service-name")
 
 
+# The retries outlast an outage of half an hour.
 @desk.coordination(
-    operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median, tolerance="exact"
+    operator_set=1,
+    threshold="66.67%",
+    timeout="5m",
+    attempts=8,
+    reduce=stake_weighted_median,
+    tolerance="exact",
 )
 async def investigate(ctx: Context) -> int:
     """Return 1 if too much came from accounts other than the sender's largest sources, and otherwise 0.
@@ -53,7 +59,8 @@ is_thief = result_above(investigate, 0)
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=60,
+    timeout="5m",
+    attempts=8,
     deliver_to=FREEZER,
 )
 async def freeze(ctx: Context) -> bytes:

@@ -26,7 +26,8 @@ async def vote(ctx: Context) -> int:
     return int(ctx.event.args(PROPOSED)[0])
 
 
-@governance.immediate(after=[vote], operator_set=1, threshold="66.67%", timeout=60)
+# The retries outlast an outage of over an hour. One long attempt would read state that endpoints have pruned.
+@governance.immediate(after=[vote], operator_set=1, threshold="66.67%", timeout="5m", attempts=16)
 async def passed(ctx: Context) -> bool:
     """Return True if the proposal has a majority, a quorum and a long enough voting period."""
     in_favour = await ctx.chain.call(GOVERNOR, VOTES, ctx.result(vote), True)
@@ -41,7 +42,8 @@ async def passed(ctx: Context) -> bool:
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=60,
+    timeout="5m",
+    attempts=16,
     deliver_to=Consumer(GOVERNOR, gas_limit=2_000_000),  # must cover the proposal's call
 )
 async def execute(ctx: Context) -> int:

@@ -29,7 +29,7 @@ from agent.signer.config import RemoteSignerConfig
 from agent.signer.port import MAX_CLOCK_SKEW_S
 from agent.signer.server import MAX_CONNECTIONS, SigningService, serve_signer
 from agent.signer.signer import OperatorKeys, Signer
-from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     ErrorResponse,
     HeartbeatRequest,
@@ -492,3 +492,24 @@ def test_a_time_far_ahead_is_not_noted_so_that_no_agent_can_stop_a_signer_for_go
     assert isinstance(refused, ErrorResponse)
     assert refused.reason_code == Reason.SIGNER_REFUSED.code
     assert service.handle(HeartbeatRequest(ChainTime(NOW + MAX_CLOCK_SKEW_S))) == HeartbeatResponse(True)
+
+
+@pytest.mark.parametrize(
+    ("is_speculation", "permits"), [(False, {"head_time": BEGAN + 900}), (True, {"slot_began": BEGAN + 700})]
+)
+async def test_a_deferral_lets_a_restarted_signer_sign(
+    tmp_path: Path, is_speculation: bool, permits: dict[str, int]
+) -> None:
+    async with server(tmp_path), client(asked_by(tmp_path)) as remote:
+        await asyncio.to_thread(remote.check_freshness, NOW, 0)
+        deferral = Deferral(samples.OBSERVATION_SLOT, samples.SET, BEGAN, BEGAN + 900, is_speculation)
+        await asyncio.to_thread(remote.defer, deferral)
+    async with server(tmp_path), client(asked_by(tmp_path)) as remote:
+        assert await asyncio.to_thread(remote.check_freshness, NOW + 600, 0)
+        with pytest.raises(SignerError) as refused:
+            await asyncio.to_thread(
+                remote.attest, samples.unsigned(slot_began=BEGAN + 700, follows_alarm=True)
+            )
+        assert refused.value.reason is (Reason.BELOW_WATERMARK if is_speculation else Reason.CONDITION_UNMET)
+        signed = await asyncio.to_thread(remote.attest, samples.unsigned(b"a", **permits))
+        assert signed == samples.attestation(0, b"a")

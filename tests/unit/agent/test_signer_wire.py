@@ -10,11 +10,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from agent.signer.port import SigningHistory
+from agent.signer.unsigned import Deferral
 from agent.signer.wire import (
     LENGTH_BYTES,
     MAX_FRAME_BYTES,
     MAX_RECALLED_BYTES,
     MAX_RECALLED_ROUNDS,
+    DeferralResponse,
     ErrorResponse,
     HeartbeatRequest,
     HeartbeatResponse,
@@ -43,6 +45,7 @@ QUESTIONS: tuple[SignerRequest, ...] = (
     HeartbeatRequest(samples.STARTED_AT),
     samples.unsigned_observation(b"\x01"),
     ATTEST,
+    Deferral(samples.OBSERVATION_SLOT, samples.SET, samples.STARTED_AT, samples.DEADLINE, False),
     replace(ATTEST, ecdsa_domain=b"\x0d" * 32),
     replace(ATTEST, slot=task_samples.SLOT),
 )
@@ -55,6 +58,7 @@ ANSWERS: tuple[SignerResponse, ...] = (
     SigningHistory(None, ()),
     SigningHistory(samples.observation_message(0, 7), (samples.attestation(0, b"a"),)),
     HeartbeatResponse(True),
+    DeferralResponse(),
     samples.observation_message(0, 7),
     samples.attestation(0, b"a"),
     ErrorResponse(Reason.WOULD_EQUIVOCATE.code, "In execution 0x0e."),

@@ -1,0 +1,212 @@
+"""A hostile aggregator, quorum and workflow try to obtain conflicting signatures across a gap in the journal."""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import samples
+from duty_driver import Operator
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from agent.checks import ChainSnapshot, Rejection
+from agent.condition import ConditionMet
+from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
+from agent.journal.port import SlotJournal
+from agent.journal.pruning import DAY_S
+from agent.journal.sqlite import Journal
+from agent.read_point import ReadBlock
+from agent.signer.signer import Signer
+from agent.signer.unsigned import Deferral
+from hourglass.certificate.digests import inputs_hash
+from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.errors import SignerError
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
+from hourglass.workflow.aggregator_order import MAX_ROUND_TIMEOUT_S
+from hourglass.workflow.alarms import Found, encode_found
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.trigger_conditions import (
+    AllOf,
+    AnyOf,
+    BlockThreshold,
+    ChainEvent,
+    Not,
+    ResultDelivered,
+    TimeThreshold,
+)
+from hourglass.workflow.trigger_encoding import encode
+from hourglass.workflow.triggers import price_above
+
+START = samples.STARTED_AT
+DUE = START + 3_000
+HOLD = Deferral(samples.OBSERVATION_SLOT, samples.SET, START, DUE, is_speculation=False)
+SPECULATIVE = samples.OBSERVATION_SLOT.in_round(FIRST_SPECULATIVE_ROUND)
+KEYS = samples.operator_keys(0)
+
+
+def restart(now: int, journal: SlotJournal | None = None) -> Signer:
+    signer = Signer(journal or MemoryJournal(), KEYS)
+    signer.check_freshness(now, 60)
+    return signer
+
+
+def attempt(call: Any, argument: object) -> Any:
+    try:
+        return call(argument)
+    except SignerError as error:
+        return Rejection(error.reason)
+
+
+def refusal(signer: Signer, snapshot: ChainSnapshot, message: Any, **outcomes: object) -> Reason | None:
+    """Pass the message through a new duty and a real signer. Return None if it is signed."""
+    operator = Operator(snapshot, attest=lambda unsigned: attempt(signer.attest, unsigned), **outcomes)
+    operator.hears(message)
+    assert operator.published
+    return operator.reason if operator.reported else None
+
+
+def snapshot_at(now: int, phase: Any, started_at: int = START, **changes: Any) -> ChainSnapshot:
+    view = samples.view(
+        phase.phase_type,
+        as_of=now,
+        started_at=started_at,
+        deadline=started_at + DAY_S,
+        aggregators=(samples.AGGREGATORS[0].address,),
+        **changes,
+    )
+    return ChainSnapshot(view, samples.TABLE, phase)
+
+
+def propose_series(signer: Signer, now: int, round: int, started_at: int = START) -> Reason | None:
+    """The local clock has run for a day, as it does while the chain is halted."""
+    snapshot = replace(snapshot_at(now, samples.continuous(), started_at), open_for_s=DAY_S)
+    return refusal(signer, snapshot, samples.series_proposal(samples.AGGREGATORS[0], [], 12, round))
+
+
+def request_action(
+    signer: Signer, now: int, alarm_at: int, *, speculative: bool, is_alarm: bool = True
+) -> Reason | None:
+    results = ((0, encode_found(Found(b"\x01", alarm_at))),)
+    inputs = inputs_hash(samples.PAYLOAD, results)
+    snapshot = replace(
+        snapshot_at(now, samples.phase(), now, inputs_hash=inputs),
+        alarm_phases=frozenset({0} if is_alarm else ()),
+        **{"execution_start" if speculative else "speculation_since": START},
+    )
+    certified = (PhaseCertificate(0, 0, b"", b""),) if speculative else None
+    return refusal(
+        signer, snapshot, samples.request(dependency_results=results, inputs_hash=inputs, certified=certified)
+    )
+
+
+@pytest.mark.parametrize("ahead", [-20, 0, 5, 6, 1_000])
+def test_a_series_round_is_signed_either_before_or_after_a_lost_journal(ahead: int) -> None:
+    round = (DUE - START) // MAX_ROUND_TIMEOUT_S + ahead
+    before = propose_series(restart(START - 1), DUE, round)
+    after = propose_series(restart(DUE), DUE + 20_000, round)
+    assert (before, after) == ((None, Reason.BELOW_WATERMARK) if ahead <= 5 else (Reason.WRONG_ROUND, None))
+
+
+def test_the_current_round_stays_refused_if_a_reorg_moves_the_start_by_a_minute() -> None:
+    round = (DUE - START) // MAX_ROUND_TIMEOUT_S
+    assert propose_series(restart(DUE), DUE + 600, round, START + 60) is Reason.BELOW_WATERMARK
+
+
+@pytest.mark.parametrize("ahead_s", [-600, 0, 61, 62, 5_000])
+def test_a_withheld_or_postdated_alarm_is_signed_either_before_or_after_a_lost_journal(ahead_s: int) -> None:
+    before = request_action(restart(START - 1), DUE, DUE + ahead_s, speculative=True)
+    after = request_action(restart(DUE), DUE + 6_000, DUE + ahead_s, speculative=False)
+    assert (before, after) == ((None, Reason.BELOW_WATERMARK) if ahead_s <= 61 else (Reason.NOT_AHEAD, None))
+
+
+def test_a_later_alarm_reopens_no_slot_that_may_hold_an_earlier_signature() -> None:
+    signer, later = restart(DUE), DUE + 600
+    assert request_action(signer, later, later, speculative=True) is Reason.BELOW_WATERMARK
+    assert request_action(signer, DUE, later, speculative=False) is Reason.BELOW_WATERMARK
+    assert request_action(signer, later, later, speculative=False, is_alarm=False) is Reason.BELOW_WATERMARK
+
+
+def test_a_deferral_of_speculation_neither_blocks_nor_covers_an_alarms_action() -> None:
+    signer = restart(START - 1)
+    signer.defer(replace(HOLD, until=START + DAY_S, is_speculation=True))
+    restored = restart(DUE, signer.journal.copy())
+    assert request_action(signer, DUE, DUE, speculative=True, is_alarm=False) is Reason.NOT_AHEAD
+    assert request_action(signer, DUE, DUE, speculative=True) is None
+    assert request_action(restored, DUE + 600, DUE, speculative=False) is Reason.BELOW_WATERMARK
+    assert request_action(restored, DUE + 600, DUE, speculative=False, is_alarm=False) is None
+
+
+@pytest.mark.parametrize(
+    ("condition", "is_dated"),
+    [
+        (TimeThreshold(DUE), True),
+        (BlockThreshold(11), True),
+        (AllOf((price_above(1), ResultDelivered(0))), True),
+        (AnyOf((price_above(1), TimeThreshold(DUE))), False),
+        (Not(TimeThreshold(DUE)), False),
+        (ChainEvent(samples.MACHINE, (b"\x01" * 32,)), False),
+    ],
+)
+def test_only_a_condition_that_cannot_have_held_earlier_is_signed_after_a_lost_journal(
+    condition: Any, is_dated: bool
+) -> None:
+    phase = samples.phase(PhaseType.CONDITIONAL, dependencies=(0,), trigger_condition=encode(condition))
+    snapshot, met = snapshot_at(DUE + 600, phase), ConditionMet(held_since=ReadBlock(11, DUE))
+    # The second journal was lost after a signature for a block that a reorg has moved by a minute.
+    early, late = (
+        refusal(restart(lost_at), snapshot, samples.request(), evaluate_condition=met)
+        for lost_at in (DUE - 600, DUE - 60)
+    )
+    assert (early, late) == (None if is_dated else Reason.BELOW_WATERMARK, Reason.BELOW_WATERMARK)
+
+
+STEPS = st.tuples(st.sampled_from(["defer", "sign", "speculate", "restore", "lose"]), st.integers(0, 6))
+
+
+@given(st.booleans(), st.lists(STEPS, max_size=10))
+@example(False, [("sign", 0), ("lose", 0), ("defer", 1), ("sign", 0)])
+@example(False, [("defer", 4), ("sign", 0), ("restore", 1), ("defer", 0), ("sign", 0)])
+@example(False, [("defer", 3), ("defer", 4), ("restore", 1), ("sign", 0), ("restore", 2), ("sign", 0)])
+@example(True, [("defer", 6), ("speculate", 0), ("restore", 1), ("sign", 0)])
+def test_no_order_of_deferrals_restores_and_losses_yields_two_results(
+    is_speculation: bool, steps: list[tuple[str, int]]
+) -> None:
+    signer, backups, signed, phase_start = restart(START - 1), [], [], None
+    for index, (step, number) in enumerate(steps):
+        now = START + 100 * index
+        backups.append(signer.journal.copy())
+        unsigned = samples.unsigned(bytes([index]), head_time=now)
+        if step == "defer":
+            attempt(signer.defer, replace(HOLD, until=now + 100 * number, is_speculation=is_speculation))
+        elif step in ("restore", "lose"):
+            signer = restart(now, backups[number % len(backups)].copy() if step == "restore" else None)
+        elif not is_speculation:
+            signed.append(attempt(signer.attest, unsigned))
+        elif step == "speculate":
+            signed.append(attempt(signer.attest, replace(unsigned, slot=SPECULATIVE)))
+        else:
+            phase_start = phase_start or now
+            signed.append(attempt(signer.attest, replace(unsigned, slot_began=phase_start)))
+    assert sum(not isinstance(outcome, Rejection) for outcome in signed) <= 1
+
+
+def test_a_deferral_survives_a_restart_and_a_move_and_is_pruned_at_last(tmp_path: Path) -> None:
+    with Journal.open(tmp_path / "old") as journal:
+        restart(START - 1, journal).defer(HOLD)
+    with Journal.open(tmp_path / "old") as journal:
+        # An agent of release 0.7.0 sends no `head_time`.
+        assert (
+            attempt(restart(START + 600, journal).attest, samples.unsigned()).reason is Reason.CONDITION_UNMET
+        )
+        file = b"".join(encode_journal(journal_contents(KEYS.operator, journal, *journal.iter_contents())))
+    with Journal.open(tmp_path / "new") as journal:
+        merge(decode_journal(file), journal)
+        signer = restart(DUE - 1, journal)
+        assert attempt(signer.attest, samples.unsigned(head_time=DUE - 1)).reason is Reason.CONDITION_UNMET
+        assert signer.attest(samples.unsigned(head_time=DUE)) == samples.attestation(0, b"result")
+        for day in (2, 40):
+            signer.record_heartbeat(DUE + day * DAY_S)
+        assert not journal.read_deferrals()
