@@ -82,6 +82,7 @@ class EvmChain:
 
         events = self._event_reader = EventReader(calls)
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
+        self.block_by_hash = events.block_by_hash
         self.finalized_block_number, self.call_latest = events.finalized_block_number, calls.call_latest
         self.call_views = calls.call_views
         self.events, self.events_in_block, self.execution_events = (
