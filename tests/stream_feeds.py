@@ -27,6 +27,9 @@ class FeedChain:
     untrusted: set[bytes] = field(default_factory=set)
     """The definition hashes that the policy of a feed that halts does not trust."""
 
+    limits: dict[str, int] = field(default_factory=dict)
+    """The feed's limits on operator tables, by view."""
+
     def store(self, new: TimedPrice) -> None:
         if self.allowed is None or new.price in self.allowed:
             self.latest, self.rejected_at = new, 0
@@ -49,6 +52,7 @@ class FeedChain:
             "latestRound": self.latest.time.to_bytes(32, "big"),
             "payloadHash": keccak(self.payload),
         }
+        answers |= {name: limit.to_bytes(32) for name, limit in self.limits.items()}
         view, arguments = load_contract("GuardedStreamFeed").decode_call(data)
         if self.allowed is not None:
             numbers = {"rejectedAt": self.rejected_at, "maxChange": 1_000, "allowNonPositive": 0}

@@ -61,7 +61,9 @@ class TableChecker:
     ) -> bool | None:
         """Return whether the verifier and `guard` accept a table, or None for an unknown set. Raises ChainError."""
         facts = await self.read(chain, table, verifier, guard)
-        return facts and judge_table(facts, TableLimits(resumed_at=facts.resumed_at)).is_accepted
+        if facts is None:
+            return None
+        return judge_table(facts, TableLimits(resumed_at=facts.resumed_at)).is_accepted
 
     async def read(
         self, chain: "EvmChain", table: TableId, verifier: Address | None = None, guard: Address | None = None

@@ -29,7 +29,7 @@ async def check_feed_tables(
     workflows = await read_latest_workflows(source, deployment.source.history)
     for (chain_id, feed), creator in (await find_consumers(source, config)).items():
         site = deployment.sites.get(chain_id)
-        trusted = site and await read_feed_trust(site.chain, feed)
+        trusted = None if site is None else await read_feed_trust(site.chain, feed)
         if trusted is None or (entry := entries.get(trusted.operator_set)) is None:
             continue
         required = (

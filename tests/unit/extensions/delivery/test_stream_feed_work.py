@@ -11,13 +11,16 @@ import samples
 from stream_feeds import FeedChain
 
 from aggregator.leader_rotation import LeaderRotation
+from aggregator.stream_tables import StreamTables
 from aggregator.streams import ProvenStreamValue
 from hourglass import Consumer, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.table_rule import Remedy, TableFacts
 from hourglass.chain.calls import FeeQuote, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasTarget
+from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.common.keccak import keccak
@@ -31,7 +34,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.feed_updates import decode_price
-from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from hourglass.workflow.streams import StreamFormat, StreamValue
 
 CREATOR, STRANGER, FEED = (Address(bytes([n]) * 20) for n in (1, 2, 3))
@@ -424,3 +427,39 @@ async def test_losses_on_a_deposit_count_against_the_third_party_limit() -> None
     assert limits.third_party_wei == 830
     with pytest.raises(ChainError, match="third-party"):
         mine(5, 390)
+
+
+@pytest.mark.parametrize(
+    ("limits", "remedy"),
+    [
+        ({"tableOverlap": 99}, Remedy.RENEW),
+        ({"maxTableAge": 100}, Remedy.RENEW),
+        ({"maxTableAge": 99}, Remedy.AWAIT_TABLE),
+        ({"minStake": 51}, Remedy.ADD_STAKE),
+        ({"tableOverlap": 99, "minStake": 51}, Remedy.ADD_STAKE),
+    ],
+)
+def test_the_status_of_a_feed_that_rejects_its_table_names_the_remedy(
+    limits: dict[str, int], remedy: Remedy
+) -> None:
+    async def check(table: TableId) -> TableFacts:
+        return TableFacts(as_of=300, timestamp=table.timestamp, latest=200, total_stake=50)
+
+    async def main() -> None:
+        work, table = Scene(FeedChain(limits=limits)).works[0], TableId(OperatorSetId(CREATOR, 1), 100)
+        work.tables = StreamTables({work.chain.chain_id: check})
+        work.tables.watch(table, 60)
+        checking = asyncio.create_task(work.tables.run())
+        proof = StreamProof(1, 1, CREATOR, 1, 1, 0, StreamValue(1, 1, bytes(32)), b"")
+        work.on_value_certified(
+            KEY, ProvenStreamValue(samples.EXECUTION, "price", proof, CREATOR, 1, RULE, table=table)
+        )
+        await work.process_item(work.feeds[KEY])
+        work.feeds[KEY].progress.record_rejection(work.now, "The update reverted.")
+        work.tables.watch(table._replace(timestamp=200), 60)  # As the renewal job does.
+        await asyncio.sleep(1)
+        checking.cancel()
+        (status,) = work.status(samples.EXECUTION)
+        assert status["error"].endswith(remedy.value)
+
+    run_simulated(main, 0)
