@@ -33,6 +33,7 @@ from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
@@ -162,7 +163,9 @@ class Run:
             aggregator_node.Contracts(
                 initiators=MemoryInitiators(chain), get_execution_number=deliveries.get_execution_number
             ),
-            extensions=aggregator_extensions(deliveries=deliveries, schedules=MemorySchedules(chain)),
+            extensions=aggregator_extensions(
+                deliveries=deliveries, schedules=MemorySchedules(chain), renewals=MemoryRenewals(chain)
+            ),
         )
         network.aggregator = DistantNode(chain, asyncio.create_task(running))
 

@@ -37,12 +37,16 @@ class SchedulesExtension(Extension):
         core: NodeCore,
         renewals: RenewalAccounts | None = None,
     ) -> None:
-        self._renewals = () if renewals is None else (_build_renewal_job(core, renewals),)
         if renewals is not None:
             core.streams.is_renewal_account = renewals.is_account
         self._creations = creations
         self._authorization = core.source.causes.authorization
         self._starts = None if schedules is None else _build_start_job(core, schedules)
+        self._renewals = (
+            ()
+            if renewals is None or self._starts is None
+            else (_build_renewal_job(core, renewals, self._starts),)
+        )
 
     def jobs(self) -> Sequence[Job]:
         """Return the payment job, the start job and the renewal job."""
@@ -59,7 +63,7 @@ class SchedulesExtension(Extension):
     async def classify_sponsor(self, call: Call) -> TransactionCause | None:
         """Return the sponsor category of a scheduled start, or None for any other call."""
         if self._starts is None or isinstance(call, RenewStream):
-            return None  # A renewal account always belongs to the workflow's creator.
+            return None  # Only executions that the workflow's creator has authorized are renewed.
         return await classify_start_sponsor(self._authorization, self._starts.find_schedule, call)
 
     def metrics(self) -> Iterator[Family]:
@@ -71,11 +75,12 @@ class SchedulesExtension(Extension):
         return SchedulePages(self._starts).pages()
 
 
-def _build_renewal_job(core: NodeCore, renewals: RenewalAccounts) -> RenewalWork:
+def _build_renewal_job(core: NodeCore, renewals: RenewalAccounts, starts: StartWork) -> RenewalWork:
     return RenewalWork(
         turns=core.turns,
         stopping=core.stopping,
         renewals=renewals,
+        is_timed_schedule=lambda address: address in starts.timed,
         phases=core.phases,
         source=core.source,
         tables=core.streams.tables,

@@ -24,6 +24,7 @@ from hourglass.operations.schedules.funding import explain_missing_tokens
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.watching import acts_on_alarms
 
 RENEWAL_GAS = 550_000
 """An estimate of the gas of one renewal."""
@@ -120,6 +121,8 @@ async def explain_missing_cover(
     """Return why a replacement of the workflow's streams would fail, or "" if it works or is never needed."""
     if not any(phase.is_stream for phase in definition.phases) or not await can_reject_tables(chain, network):
         return ""
+    if acts_on_alarms(definition):
+        return ""  # Its schedule renews it.
     gap = f"If a chain disables or skips the operator table of {definition.name}, no replacement starts"
     command = f"`hourglass schedule renewals {definition.name} --deposit ETHER`"
     if not definition.has_only_streams:

@@ -12,6 +12,7 @@ from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import latest_table_info
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.errors import decode_start_revert
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence, StartRejection
 from hourglass.reasons import Reason
@@ -20,7 +21,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, 
 
 @dataclass(frozen=True, slots=True)
 class RenewStream(StartOccurrence):
-    """A successfully simulated call to `RenewalAccount.renew`."""
+    """A successfully simulated call to `RenewalAccount.renew` or `TimedSchedule.renew`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +65,29 @@ class RenewalAccounts(Protocol):
     ) -> StartOccurrence | StartRejection:
         """Simulate a renewal. Return the call to send, or the reason why it would fail or be of no use."""
         ...
+
+    async def prepare_restart(
+        self, schedule: Address, original: ExecutionId, sender: Address
+    ) -> StartOccurrence | StartRejection:
+        """Simulate the renewal of a watcher by its own timed schedule, which cancels the original."""
+        ...
+
+
+async def simulate_restart(
+    schedules: LogBasedSchedules, schedule: Address, original: ExecutionId, sender: Address
+) -> StartOccurrence | StartRejection:
+    """Implement `RenewalAccounts.prepare_restart`."""
+    data = load_contract("TimedSchedule").encode_call("renew", original)
+    ready = await schedules.simulate(sender, schedule, data)
+    if not isinstance(ready, StartRejection):
+        return RenewStream(schedule, data)
+    if ready == decode_start_revert(b""):
+        detail = (
+            f"Schedule {schedule} is from an earlier release, and cannot renew an execution. Its owner must run "
+            f"`hourglass workflow cancel 0x{original.hex()}`."
+        )
+        return StartRejection(ready.reason, detail)
+    return ready
 
 
 async def simulate_renewal(
@@ -135,6 +159,12 @@ class Renewals:
     ) -> StartOccurrence | StartRejection:
         """Simulate a renewal. Return the call to send, or the reason why it would fail or be of no use."""
         return await simulate_renewal(self.schedules, account, original, sender)
+
+    async def prepare_restart(
+        self, schedule: Address, original: ExecutionId, sender: Address
+    ) -> StartOccurrence | StartRejection:
+        """Simulate the renewal of a watcher by its own timed schedule, which cancels the original."""
+        return await simulate_restart(self.schedules, schedule, original, sender)
 
     def build_create_call(self, limits: SpendingLimits, deposit_wei: int) -> CallContract:
         """Build the call that creates the sender's account."""

@@ -1,11 +1,12 @@
-"""The aggregator job that replaces a stream when a chain or a feed rejects the tables of its newest version.
+"""The aggregator job that replaces a stream whose operator table a chain rejects, or has lost its quorum.
 
-The creator's `RenewalAccount` pays, and accepts one start for each stream and new table. A restart, a reorg or a second
-aggregator therefore starts no second replacement. While every table is accepted, the job reads each execution once.
+A workflow of streams gets a second execution from the creator's `RenewalAccount`. A watcher could then act twice, so
+its schedule cancels and restarts it. Both contracts accept one start for each stream and new table. A restart, a reorg
+or a second aggregator therefore starts no second replacement.
 """
 
 import asyncio
-from collections.abc import Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -19,18 +20,24 @@ from aggregator.stream_tables import CHECK_INTERVAL_S, StreamTables
 from aggregator.streams import StreamKey
 from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
+from hourglass.certificate.certification import AnyTable
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
+from hourglass.extensions.schedules.jobs.lost_quorum import restores_quorum
 from hourglass.reasons import Reason
+from hourglass.records.stream_health import STOPPED_REASONS
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId
+from hourglass.workflow.watching import acts_on_alarms
 
 SCAN_INTERVAL_S = 2.0
 """Seconds between two comparisons of the running streams with the tables' verdicts."""
 TABLE_POLL_S = 5.0
 """Seconds between two reads of an operator set's latest table, while one of its streams is rejected."""
+MEMBERS_POLL_S = 60.0
+"""Seconds between two reads of an operator set's latest members, while it has a watcher or a stalled stream."""
 SPONSOR_POLL_S = 30.0
 """Seconds between two checks that the creator still authorizes an execution, while its stream has a rejected table."""
 RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=60.0, max_local_backoff_s=30.0)
@@ -47,12 +54,15 @@ class Stream(NamedTuple):
     name: str
     payload_hash: bytes
     operator_set: OperatorSetId
+    starter: Address | None = None
+    """The initiator of a watcher, which alone can restart it. None for a workflow that has only streams."""
 
 
 class _Running(NamedTuple):
     stream: Stream
     execution_id: ExecutionId
     initiator: Address
+    attempt: OpenAttempt
     version: int
     table: TableId
     key: StreamKey
@@ -60,7 +70,7 @@ class _Running(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class DueRenewal:
-    """A stream for which the latest table is accepted by a chain that rejects all executions of its newest version."""
+    """A stream that would work under the latest table, unlike all executions of its newest version."""
 
     stream: Stream
     table: TableId
@@ -77,6 +87,7 @@ class RenewalWork(Work[DueRenewal]):
 
     name: str = "renewals"
     renewals: RenewalAccounts
+    is_timed_schedule: Callable[[Address], bool]
     phases: PhaseWork
     source: PhaseSource
     tables: StreamTables
@@ -84,6 +95,8 @@ class RenewalWork(Work[DueRenewal]):
     due: dict[tuple[Stream, TableId], DueRenewal] = field(default_factory=dict)
     _known: dict[OpenAttempt, _Running | None] = field(default_factory=dict)
     _latest: dict[OperatorSetId, tuple[float, TableId]] = field(default_factory=dict)
+    _members: dict[OperatorSetId, tuple[float, AnyTable | None]] = field(default_factory=dict)
+    """The time of the next read of each set's latest table, and the result of the last."""
     _sponsored: dict[ExecutionId, tuple[float, bool]] = field(default_factory=dict)
     """The time of an execution's next check, and the result of the last."""
     _paused_until: dict[Address, float] = field(default_factory=dict)
@@ -99,7 +112,8 @@ class RenewalWork(Work[DueRenewal]):
             await asyncio.sleep(SCAN_INTERVAL_S)
             due = {key: item for key, item in self.due.items() if item.progress.is_in_flight}
             for stream, executions in (await self._drop_revoked(await self._list_streams())).items():
-                if (table := await self._find_better_table(stream, executions)) is not None:
+                table = await self._find_better_table(stream, executions)
+                if table := table or await self._find_table_with_quorum(stream, executions):
                     fresh = DueRenewal(stream, table, executions, RetryState(self.now, RETRY_POLICY))
                     due[stream, table] = item = self.due.get((stream, table), fresh)
                     item.executions = executions
@@ -171,15 +185,18 @@ class RenewalWork(Work[DueRenewal]):
         if execution is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         workflow = await self.source.workflow(execution.workflow_id)
-        if not workflow.definition.has_only_streams:
+        is_watching = (
+            acts_on_alarms(workflow.definition) and started.phase_index in workflow.definition.first_phases
+        )
+        if not is_watching and not workflow.definition.has_only_streams:
             return None
         if terms is None and not await self.source.causes.is_sponsored(execution_id):
             return None
         identity = workflow.creator, workflow.definition.name, keccak(execution.payload)
         table = TableId(started.operator_set, started.reference_timestamp)
-        stream = Stream(*identity, started.operator_set)
+        stream = Stream(*identity, started.operator_set, execution.initiator if is_watching else None)
         key = execution.workflow_id, started.phase_index, stream.payload_hash
-        return _Running(stream, execution_id, execution.initiator, workflow.version, table, key)
+        return _Running(stream, execution_id, execution.initiator, attempt, workflow.version, table, key)
 
     def _list_rejections(self, executions: list[_Running]) -> list[tuple[ChainId, StreamKey]]:
         """Return each chain and phase for which the chain or its feed rejects all tables of the newest version."""
@@ -229,6 +246,46 @@ class RenewalWork(Work[DueRenewal]):
         is_useful = self._would_help(table, executions)
         return table if is_useful and self.tables.verdict(table, self.source.chain.chain_id) else None
 
+    async def _find_table_with_quorum(self, stream: Stream, executions: list[_Running]) -> TableId | None:
+        """Return the latest table, if it has the quorum that every execution of the newest version has lost.
+
+        A watcher moves before it stalls, because a slow stream would show the stall only hours later.
+        """
+        newest, table = max(running.version for running in executions), None
+        for running in (running for running in executions if running.version == newest):
+            driver = running.attempt.driver
+            if driver is None or (health := driver.stream_health()) is None:
+                return None
+            is_stalled, terms = health["state"] in STOPPED_REASONS, driver.session.terms
+            # A restart would discard an alarm that is about to act.
+            if not is_stalled and (stream.starter is None or "alarm" in health):
+                return None
+            latest = await self._read_latest_members(stream.operator_set)
+            if latest is None or latest.reference_timestamp <= running.table.timestamp:
+                return None
+            absent = {Address.parse(entry["operator"]) for entry in health["absent"]}
+            if not restores_quorum(
+                terms.table, latest, terms.phase.consensus_threshold, absent, is_stalled=is_stalled
+            ):
+                return None
+            table = TableId(stream.operator_set, latest.reference_timestamp)
+        assert table is not None
+        self.tables.watch(table, CHECK_INTERVAL_S)
+        chain_id = self.source.chain.chain_id
+        return table if chain_id not in self.tables.checks or self.tables.verdict(table, chain_id) else None
+
+    async def _read_latest_members(self, operator_set: OperatorSetId) -> AnyTable | None:
+        read_at, table = self._members.get(operator_set, (self.now, None))
+        if self.now >= read_at:
+            try:
+                timestamp = (await self.renewals.latest_table(operator_set)).timestamp
+                if table is None or table.reference_timestamp != timestamp:
+                    table = await self.source.chain.operator_table(operator_set, timestamp)
+            except ChainError as error:
+                log.info("the latest table could not be read", set=str(operator_set), detail=error.detail)
+            self._members[operator_set] = self.now + MEMBERS_POLL_S, table
+        return table
+
     # ── Renewing ──────────────────────────────────────────────────────────────────────────────────────
 
     def pending_items(self) -> Iterable[DueRenewal]:
@@ -274,6 +331,13 @@ class RenewalWork(Work[DueRenewal]):
 
     async def _prepare(self, item: DueRenewal) -> StartOccurrence | StartRejection:
         stream = item.stream
+        if stream.starter is not None:
+            if not self.is_timed_schedule(stream.starter):
+                detail = f"No timed schedule started the execution, so {stream.starter} must restart it."
+                return StartRejection(Reason.NOT_DUE, detail)
+            return await self.renewals.prepare_restart(
+                stream.starter, item.executions[-1].execution_id, self.turns.me
+            )
         account = await self.renewals.account_of(stream.creator)
         if account is None:
             return StartRejection(Reason.STREAM_TABLE_REJECTED, f"{stream.creator} has no renewal account.")

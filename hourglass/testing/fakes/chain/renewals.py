@@ -4,7 +4,11 @@ from dataclasses import dataclass
 
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
-from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, simulate_renewal
+from hourglass.extensions.schedules.contracts.renewals import (
+    RenewalAccount,
+    simulate_renewal,
+    simulate_restart,
+)
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedule_state import renewal_account_address
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
@@ -41,3 +45,9 @@ class MemoryRenewals:
     ) -> StartOccurrence | StartRejection:
         """Simulate a renewal. Return the call to send, or the reason why it would fail or be of no use."""
         return await simulate_renewal(MemorySchedules(self.chain), account, original, sender)
+
+    async def prepare_restart(
+        self, schedule: Address, original: ExecutionId, sender: Address
+    ) -> StartOccurrence | StartRejection:
+        """Simulate the renewal of a watcher by its own timed schedule, which cancels the original."""
+        return await simulate_restart(MemorySchedules(self.chain), schedule, original, sender)

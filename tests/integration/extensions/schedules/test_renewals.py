@@ -15,6 +15,7 @@ import yaml
 from closed_port import CLOSED_URL
 from consumer_contracts import deploy
 from pacing import record_calls, skip_time, until_more
+from simulation.keeper_network import keeper
 from transported_tables import GAS, WHICH, Member, Transported, keys, operator
 from typer.testing import CliRunner
 from waiting import TIMEOUT_S, eventually
@@ -648,3 +649,24 @@ async def test_python_reader_rejects_a_disabled_table(tmp_path: Path) -> None:
         skip_time(streaming.TABLE_RECHECK_S)
         with pytest.raises(RefusedError, match="is disabled"):
             await reader.check(proof)
+
+
+@pytest.mark.usefixtures("fast_checks")
+async def test_a_watchers_schedule_restarts_it_once_after_its_table_is_disabled(tmp_path: Path) -> None:
+    async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
+        await world.send(ALICE, RegisterWorkflow(keeper(timeout="1h").compile()))
+        (row,), notes = await world.run(ALICE, "schedule create keeper --every 7d --deposit 1")
+        assert "no replacement starts" not in notes
+        await world.run(ALICE, f"schedule run-now {row['schedule']}")
+        node, _ = [await start_aggregator(world, who, stack) for who in AGGREGATORS]
+        await eventually(node.report.streams)
+        await world.source.disable(await world.source.newest(world.home))
+        table = await world.transport(world.source, world.destination)
+        await eventually(lambda: len(node.source.history.executions) == 2)
+        old, new = node.source.history.executions.values()
+        assert (old.status.name, new.initiator) == ("CANCELLED", old.initiator)
+        assert (await world.home.phase(new.execution_id, 0)).reference_timestamp == table
+        again = await world.renewals.prepare_restart(
+            new.initiator, new.execution_id, world.account(ALICE).address
+        )
+        assert again.detail == "NoNewerTable()"
