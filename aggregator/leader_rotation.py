@@ -306,6 +306,10 @@ class AddressBackoff:
         failures = min(self._by_address.get(address, (0, 0.0))[0] + 1, 64)
         self._by_address[address] = failures, now + backoff_s(failures, self.first_s, self.longest_s)
 
+    def clear(self, address: Address) -> None:
+        """End the address's backoff, because the cause of its failures may have ended."""
+        self._by_address.pop(address, None)
+
     def record_success(self, address: Address) -> None:
         """Reduce the address's failure count by one.
 

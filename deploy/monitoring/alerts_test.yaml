@@ -281,7 +281,7 @@ tests:
   - name: a schedule cannot start what is due, until its owner has paid
     interval: 1m
     input_series:
-      - series: hourglass_aggregator_schedules_due{instance="a", state="failing"}
+      - series: hourglass_aggregator_schedules_due{instance="a", state="failing", reason="daily_limit"}
         values: "0x5 2x10 0x10"
       - series: hourglass_aggregator_schedules_due{instance="a", state="waiting"}
         values: "7x25"
@@ -290,10 +290,10 @@ tests:
       - eval_time: 10m
         alertname: HourglassScheduleStands
         exp_alerts:
-          - exp_labels: {severity: warning, instance: a, state: failing}
+          - exp_labels: {severity: warning, instance: a, state: failing, reason: daily_limit}
             exp_annotations:
-              summary: "2 schedules cannot start an execution that is due."
-              description: "The usual cause is an empty deposit. `hourglass schedule list` shows the affected schedules, and `hourglass schedule show` shows the cause."
+              summary: "2 schedules cannot start an execution that is due. Cause: daily_limit."
+              description: "`hourglass schedule list` shows the schedules, and `hourglass schedule show` prints the remedy."
       - {eval_time: 20m, alertname: HourglassScheduleStands, exp_alerts: []}
 
   - name: a schedule's deposit lasts for two days, until its owner adds to it; another one's lasts for a month

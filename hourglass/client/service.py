@@ -79,7 +79,7 @@ class ServiceMethods(ABC):
             workflow: The workflow. Its definition must match the latest registered version.
             deposit: The ether to deposit in each new schedule for fees and gas, such as "0.5".
             per_day: The maximum ether that each schedule spends per day (UTC). Defaults to a tenth of the deposit,
-                but at least two starts on a network with fees, and eight starts of a stream with `until`.
+                but at least a busy day on a network with fees, or for a stream with `until`.
             max_gas_price_gwei: The maximum gas price of a start. Defaults to the network file's `max_fee_gwei`.
             renewal_deposit: For a workflow that has only streams, the ether for the account that replaces a stream
                 whose operator table is rejected. It is paid with a new timed schedule, or if that account is new.

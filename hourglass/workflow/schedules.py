@@ -231,7 +231,7 @@ def estimate_depletion_time(
     if spent.day_before:
         daily_wei = (spent.wei + spent.wei_before) / (now / DAY_S - spent.day_before)
     else:
-        daily_wei = max(expected_wei, spent.wei * DAY_S / max(DAY_S, stream_s))
+        daily_wei = max(expected_wei, spent.wei * DAY_S / max(DAY_S, stream_s, now - spent.day * DAY_S))
     daily_wei = min(daily_wei, limit_wei)
     if daily_wei <= 0 or balance_wei > daily_wei * MAX_FORECAST_DAYS:
         return None

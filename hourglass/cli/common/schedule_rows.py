@@ -56,6 +56,9 @@ def schedule_details(inquiry: ScheduleReport, timed: ScheduleView | None) -> dic
     if overview.limits is not None:
         per_day = ETHER.format_amount(overview.limits.per_day_wei)
         fields["spent today"] = f"{ETHER.format_amount(overview.spent_today_wei)} of {per_day}"
+    if overview.starts_per_day is not None:
+        fields["starts per day"] = overview.starts_per_day
+    fields["refunds"] = ETHER.format_amount(overview.credit_wei)
     if timed is not None:
         runs = timed.limits.runs
         fields |= {

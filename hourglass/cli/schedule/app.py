@@ -32,8 +32,13 @@ from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
-from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
-from hourglass.operations.schedules.funding import warn_about_new_limits
+from hourglass.operations.schedules.creating import (
+    ScheduleCreator,
+    WorkflowStartRules,
+    note_daily_limits,
+    parse_limits,
+)
+from hourglass.operations.schedules.funding import warn_about_new_limits, warn_about_used_limit
 from hourglass.operations.schedules.renewals import (
     fund_renewals,
     require_renewals,
@@ -63,7 +68,7 @@ PerDayOption = Annotated[
     str | None,
     typer.Option(
         help="The maximum ether to spend per day (UTC). Default for a new schedule: a tenth of the deposit, "
-        "but at least two starts on a network with fees, and eight starts of a stream with `until`."
+        "but at least a busy day on a network with fees, or for a stream with `until`."
     ),
 ]
 MaxGasPriceOption = Annotated[
@@ -158,6 +163,7 @@ async def create(
     renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
     schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
     created = await schedule_creator.create(starts, again=again, renewal_deposit_wei=renewal_wei)
+    note_daily_limits(account, created.schedules)
     print_rows(output, "", [schedule_row(schedule.overview) for schedule in created.schedules])
 
 
@@ -295,6 +301,7 @@ async def deposit(
         CallContract(parse_address_argument(address), b"", ETHER.parse_amount(amount, "AMOUNT"))
     )
     print_note("The amount was added.")
+    await warn_about_used_limit(account, parse_address_argument(address))
 
 
 @app.command()

@@ -1,5 +1,6 @@
 """Metrics of schedules."""
 
+from collections import Counter
 from collections.abc import Iterator
 
 from prometheus_client.metrics_core import Metric as Family
@@ -14,8 +15,10 @@ MAX_SCHEDULE_SERIES = 100
 DUE = define_metric(
     "schedules_due",
     GAUGE,
-    "Number of due scheduled executions, by state. The state `failing` means that the start failed.",
+    "Number of due scheduled executions, by state. The state `failing` means that the start failed. Its "
+    "reason is `deposit`, `daily_limit`, `gas_price`, `transaction` if it could not be sent, or a reason code.",
     "state",
+    "reason",
 )
 DEPOSIT_EXHAUSTION_TIME = define_metric(
     "schedule_dry_timestamp_seconds",
@@ -30,11 +33,13 @@ METRICS = (DUE, DEPOSIT_EXHAUSTION_TIME, STARTED)
 
 def schedule_metric_families(work: StartWork | None) -> Iterator[Family]:
     """Yield the schedule metrics. Counts are zero if the node serves no schedules."""
-    pending = (
-        [] if work is None else [start for start in work.starts.iter_occurrences() if not start.is_started]
-    )
-    stuck = [start for start in pending if start.progress.error]
-    yield DUE.with_samples({("waiting",): len(pending) - len(stuck), ("failing",): len(stuck)})
+    counts: Counter[tuple[str, ...]] = Counter({("waiting", ""): 0, ("failing", ""): 0})
+    if work is not None:
+        causes = (
+            work.failure_cause(start) for start in work.starts.iter_occurrences() if not start.is_started
+        )
+        counts.update(("failing" if cause else "waiting", cause) for cause in causes)
+    yield DUE.with_samples(counts)
     active = [
         overview
         for overview in (() if work is None else work.overview)

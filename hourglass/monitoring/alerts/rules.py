@@ -334,9 +334,8 @@ RULES = (
         MetricSeries("hourglass_aggregator_schedules_due", {"state": "failing"}) > 0,
         MINUTE_S,
         AlertSeverity.WARNING,
-        "{{ $value }} schedules cannot start an execution that is due.",
-        "The usual cause is an empty deposit. `hourglass schedule list` shows the affected schedules, and "
-        "`hourglass schedule show` shows the cause.",
+        "{{ $value }} schedules cannot start an execution that is due. Cause: {{ $labels.reason }}.",
+        "`hourglass schedule list` shows the schedules, and `hourglass schedule show` prints the remedy.",
     ),
     Rule(
         "HourglassScheduleRunsDry",

@@ -7,6 +7,7 @@ from hourglass.chain.fees.gas_deposits import MAX_RELAYERS, GasAccount, GasDepos
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
+from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
@@ -20,7 +21,6 @@ from hourglass.operations.gas_deposits import (
     warn_about_unfunded_relayers,
 )
 from hourglass.operations.project.funding_settings import GasBudget
-from hourglass.operations.schedules.creating import DEFAULT_DEPOSIT_DAYS
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import DAY_S

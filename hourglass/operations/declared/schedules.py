@@ -7,6 +7,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import is_active
@@ -18,12 +19,13 @@ from hourglass.operations.project.funding_settings import Budget
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.creating import (
-    DEFAULT_DEPOSIT_DAYS,
     CreatedSchedule,
     ScheduleCreator,
     WorkflowStartRules,
 )
 from hourglass.operations.schedules.funding import (
+    describe_allowance,
+    estimate_start,
     find_fee_token,
     find_funding_warnings,
     find_token_shortfall,
@@ -34,7 +36,6 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import Schedule
-from hourglass.workflow.series import alarm_plan_of
 
 
 def _with_budget(limits: SpendingLimits, budget: Budget) -> SpendingLimits:
@@ -162,14 +163,9 @@ class SchedulePlanner:
             await self._start(address, timed.payload)
 
         if existing is None:
-            more = ""
-            if creator.has_default_limit and any(map(alarm_plan_of, self.version.definition.phases)):
-                more = ", or more if eight alarms need it"
-            elif creator.has_default_limit and await FeeVault.find(self.account.chain) is not None:
-                more = ", or more if two starts need it"
             text = (
                 f"Create a schedule of {name} with {ETHER.format_amount(creator.deposit_wei)}, once. It may pay "
-                f"{_describe(creator.limits)}{more}. Immutable: {label}."
+                f"{await self._describe_new_limits(creator, rule)}. Immutable: {label}."
             )
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei))
         elif await self._review(existing):
@@ -189,6 +185,13 @@ class SchedulePlanner:
             payload = _describe_payload(timed.payload)
             text = f"Start the stream of {name} with {payload}, once. Its schedule pays the fee."
             plan.steps.append(Step(chain_id, text, start))
+
+    async def _describe_new_limits(self, creator: ScheduleCreator, rule: WorkflowStartRules) -> str:
+        limits = await creator.fit_limits(self.version, rule) if creator.has_default_limit else creator.limits
+        timed = next(iter(rule.times), None)
+        start_wei, _ = await estimate_start(self.account.chain, self.version, creator.creator, timed, limits)
+        allowance = f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
+        return _describe(limits) + allowance
 
     async def _note_low_limits(
         self, creator: ScheduleCreator, rule: WorkflowStartRules, existing: ScheduleOverview | None

@@ -31,7 +31,9 @@ class Budget(StrictModel):
     deposit: Wei
     """The ether that a new account gets, such as 0.5 ether. An existing account is never topped up."""
     per_day: Wei | None = None
-    """The most that the account pays per day (UTC). Initially a tenth of the deposit, or all of it for renewals."""
+    """The most that the account pays per day (UTC). Initially a tenth of the deposit, or all of it for renewals. A
+    schedule gets at least enough for a busy day.
+    """
     max_gas_price: GasPrice | None = None
     """The highest gas price that the account pays, such as 20 gwei. The initial value is that of the account's command.
     """

@@ -15,6 +15,11 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.budget import (
+    DEFAULT_DEPOSIT_DAYS,
+    START_GAS,
+    default_daily_limit,
+)
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
@@ -24,7 +29,12 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import AFTER_ADVICE
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.schedules.account import ScheduleAccount
-from hourglass.operations.schedules.funding import estimate_start, find_token_shortfall, warn_about_funding
+from hourglass.operations.schedules.funding import (
+    describe_allowance,
+    estimate_start,
+    find_token_shortfall,
+    warn_about_funding,
+)
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.operations.schedules.upstream import choose_upstream_trust, find_overlapping_schedules
 from hourglass.project.contract_addresses import check_addresses_match_chain
@@ -43,15 +53,6 @@ from hourglass.workflow.starting_event import (
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 POLL_S = 0.5
-DEFAULT_DEPOSIT_DAYS = 10
-"""The default daily spending limit is the deposit divided by this number."""
-DEFAULT_PAID_STARTS_PER_DAY = 2
-"""The starts that the default daily limit admits at least on a network with fees: a daily one, and a late one."""
-DEFAULT_ALARMS_PER_DAY = 8
-"""The starts that the default daily limit admits at least, for a workflow with a stream that ends at an alarm.
-
-Every start counts the stream's whole deposit against the limit, although an alarm refunds most of it.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,17 +165,21 @@ class ScheduleCreator:
         return ScheduleCreation(tuple(created), renewal_wei)
 
     async def fit_limits(self, workflow: RegisteredWorkflow, starts: WorkflowStartRules) -> SpendingLimits:
-        """Raise the daily limit, up to the deposit, so that fees or a few alarms do not stop a schedule for the day."""
+        """Raise the daily limit, so that neither fees nor alarms stop a schedule on a busy day."""
         chain, initiator = self.account.chain, self.account.address
         is_monitor = starts.times and any(map(alarm_plan_of, workflow.definition.phases))
         if not is_monitor and await FeeVault.find(chain) is None:
             return self.limits
-        start_wei, _ = await estimate_start(
-            chain, workflow, initiator, next(iter(starts.times), None), self.limits
-        )
-        count = DEFAULT_ALARMS_PER_DAY if is_monitor else DEFAULT_PAID_STARTS_PER_DAY
-        wanted_wei = min(count * start_wei, self.deposit_wei)
-        return replace(self.limits, per_day_wei=max(self.limits.per_day_wei, wanted_wei))
+        per_day_wei = self.limits.per_day_wei
+        for timing in (*starts.times, *([None] if starts.events or starts.results else [])):
+            start_wei, price_wei = await estimate_start(chain, workflow, initiator, timing, self.limits)
+            price_wei = min(price_wei, self.limits.max_gas_price_wei)
+            fee_wei = start_wei - START_GAS * price_wei
+            wanted_wei = default_daily_limit(
+                workflow.definition, timing, self.deposit_wei, fee_wei, price_wei
+            )
+            per_day_wei = max(per_day_wei, wanted_wei)
+        return replace(self.limits, per_day_wei=per_day_wei)
 
     async def _plan_renewal_deposit(
         self, workflow: RegisteredWorkflow, requested_wei: int, has_new_schedule: bool
@@ -397,12 +402,14 @@ class ScheduleCreator:
 
 
 def note_daily_limits(payer: Payer, schedules: Sequence[CreatedSchedule]) -> None:
-    """Report the daily limit of each new schedule, for a command that has no option to choose the limit."""
+    """Report the daily limit of each new schedule, in ether and in starts."""
     for each in schedules:
         if each.is_new and (limits := each.overview.limits) is not None:
+            starts = each.overview.starts_per_day
+            allowance = "" if starts is None else f", which allows {describe_allowance(starts)}"
             payer.progress.note(
-                f"Schedule {each.address} may spend {format_ether(limits.per_day_wei)} a day. To change that, run "
-                f"`hourglass schedule limit {each.address} --per-day ETHER`."
+                f"Schedule {each.address} may spend {format_ether(limits.per_day_wei)} a day{allowance}. To change "
+                f"that, run `hourglass schedule limit {each.address} --per-day ETHER`."
             )
 
 

@@ -8,7 +8,7 @@ from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts.overviews import START_GAS
+from hourglass.extensions.schedules.contracts.budget import START_GAS
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.payer import Payer
@@ -48,6 +48,11 @@ async def find_funding_warnings(
     start_wei, gas_price_wei = await estimate_start(chain, workflow, initiator, schedule, limits)
     starts_per_day = expected_starts_per_day(workflow.definition, schedule)
     return list(funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei, is_declared))
+
+
+def describe_allowance(starts: int) -> str:
+    """Describe a daily limit by the starts that it allows. An alarm or event takes one start for each action."""
+    return f"about {starts:,} {'start or action' if starts == 1 else 'starts or actions'} a day"
 
 
 def expected_starts_per_day(definition: WorkflowDefinition, schedule: Schedule | None) -> float:
@@ -129,6 +134,21 @@ async def warn_about_new_limits(
     if workflow is not None and limits.runs:
         terms = None if overview.is_for_events else (await account.schedules.view(schedule_address)).schedule
         await warn_about_funding(account, workflow, schedule_address, terms, limits, overview.balance_wei)
+
+
+async def warn_about_used_limit(account: ScheduleAccount, address: Address) -> None:
+    """Report if today's limit leaves no room for a start, because more ether does not restart such a schedule."""
+    if await account.schedules.owner_of(address) == address:
+        return  # A renewal account takes deposits too.
+    overview = await account.schedules.get_overview(address)
+    usage, funding = overview.usage, await account.schedules.read_funding(overview)
+    if usage is None or funding is None:
+        return
+    if overview.spent_today_wei + funding.fee_wei + START_GAS * usage.gas_price_wei > usage.per_day_wei:
+        account.progress.note(
+            f"! The daily limit of {format_ether(usage.per_day_wei)} allows no further start today (UTC). To continue "
+            f"at once, run `hourglass schedule limit {address} --per-day ETHER`."
+        )
 
 
 def funding_warnings(

@@ -16,4 +16,4 @@ async def agree(ctx: Context) -> int:
     return 42
 
 
-service.every("5m")
+service.every("1h")

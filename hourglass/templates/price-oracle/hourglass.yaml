@@ -45,9 +45,9 @@ release:
 
 # On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
 # funding:
-#   gas: {deposit: 0.5 ether, per_day: 0.05 ether, interval_s: 12} # reimburses the updates of Feed
+#   gas: {deposit: 3 ether, per_day: 1 ether, max_gas_price: 250 gwei, interval_s: 12} # reimburses the updates of Feed
 #   renewals: {deposit: 0.5 ether} # restarts the stream if a chain rejects its operator table
-#   schedules: {deposit: 2 ether, per_day: 0.5 ether} # pays for the executions
+#   schedules: {deposit: 5 ether} # pays for the executions, up to a daily limit that per_day changes
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

@@ -115,7 +115,7 @@ guard.every("1m", overlap="wait")
 """
 
 
-async def test_a_monitors_default_daily_limit_admits_eight_starts(
+async def test_a_monitors_default_daily_limit_admits_a_busy_day(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with shared_chain.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
@@ -125,14 +125,15 @@ async def test_a_monitors_default_daily_limit_admits_eight_starts(
         await user.ask("workflow", "register", "guard.py")
 
         async def starts_per_day(*options: str) -> int:
+            options = "--max-gas-price", "1", *options
             (made,) = await user.ask("schedule", "create", "guard.py", "--again", *options)
             limits = await EvmSchedules(evm(world), deployed.schedules).limits(
                 Address.parse(made["schedule"])
             )
             return limits.per_day_wei // fee_wei
 
-        assert await starts_per_day("--deposit", "1") == 8
-        assert await starts_per_day("--deposit", "0.5") == 5, "at most the deposit"
+        assert await starts_per_day("--deposit", "1") == 60, "24 idle starts, 24 alarms and a quarter more"
+        assert await starts_per_day("--deposit", "0.5") == 60, "a top-up needs no new limit"
         assert await starts_per_day("--deposit", "1", "--per-day", "0.2") == 2
 
 

@@ -52,3 +52,7 @@ def test_the_first_start_of_a_long_stream_is_spread_over_its_days() -> None:
 
 def test_it_spends_no_more_than_a_day_s_limit() -> None:
     assert estimate_depletion_time(1_000, RecentSpending(), 100, NOON, 500) == NOON + 10 * DAY_S
+
+
+def test_a_single_busy_day_is_spread_over_the_quiet_days_since() -> None:
+    assert estimate_depletion_time(1_000, RecentSpending(19_990, 1_050), LIMIT, NOON, 0) == NOON + 10 * DAY_S

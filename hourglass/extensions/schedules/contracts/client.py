@@ -15,11 +15,14 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.endpoints.urls import mask_url
+from hourglass.chain.fees.streams import StreamMeter
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import ChainLog
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import (
     build_create_call,
     build_create_for_events_call,
@@ -38,6 +41,7 @@ from hourglass.extensions.schedules.contracts.listing import (
 from hourglass.extensions.schedules.contracts.lists import ContractLists
 from hourglass.extensions.schedules.contracts.overviews import (
     NEVER,
+    apply_funding,
     decode_event_overview,
     decode_spending,
     decode_timed_overview,
@@ -52,7 +56,6 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -113,10 +116,6 @@ class EvmSchedules(LogBasedSchedules):
         default_factory=lambda: BoundedCache(MAX_TRACKED), init=False
     )
     """For each workflow, the event loop time until which its operator tables are assumed to be valid."""
-    _streams_s: BoundedCache[tuple[Address, str], int] = field(
-        default_factory=lambda: BoundedCache(MAX_TRACKED), init=False
-    )
-    """The longest stream of each workflow that has been read. A poll reads none, because anyone can add schedules."""
 
     def __post_init__(self) -> None:
         self._lists = ContractLists(self.chain, self.address)
@@ -195,17 +194,10 @@ class EvmSchedules(LogBasedSchedules):
         now = asyncio.get_running_loop().time()
         if started is None or now < self._certifiable_until.get(started, now):
             return
-        workflow = await self._read_workflow(*started)
+        workflow = await self.chain.latest_workflow(*started)
         if workflow is not None:
             await require_valid_tables(self.chain, workflow)
         self._certifiable_until[started] = now + TABLE_CHECK_INTERVAL_S
-
-    async def _read_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
-        """Return a workflow's latest version, and record its longest stream for the forecasts of deposits."""
-        workflow = await self.chain.latest_workflow(creator, name)
-        if workflow is not None:
-            self._streams_s[creator, name] = longest_stream_s(workflow.definition)
-        return workflow
 
     async def simulate(
         self, sender: Address, schedule: Address, data: bytes
@@ -324,24 +316,34 @@ class EvmSchedules(LogBasedSchedules):
         try:
             if for_events:
                 return tuple(decode_event_overview(fields, now, gas_price) for fields in found)
-            return tuple(decode_timed_overview(fields, now, gas_price, self._stream_s) for fields in found)
+            return tuple(decode_timed_overview(fields, now, gas_price) for fields in found)
         except DECODING_ERRORS as error:
             raise ChainError(
                 Reason.CONTRACT_MISSING, f"A schedule's terms cannot be decoded: {error}"
             ) from error
 
-    def _stream_s(self, creator: Address, name: str) -> int:
-        return self._streams_s.get((creator, name), 0)
+    async def read_funding(self, overview: ScheduleOverview) -> Funding | None:
+        """Return a schedule's fee and refunds, or None if its workflow is not registered."""
+        workflow = await self.chain.latest_workflow(overview.creator, overview.workflow)
+        if workflow is None:
+            return None
+        definition, address = workflow.definition, overview.schedule
+        if (vault := await FeeVault.find(self.chain)) is None:
+            return Funding(definition)
+        funding = Funding(definition, credit_wei=await vault.credit(None, address))
+        payload = b"" if overview.is_for_events else (await self.timing(address)).payload
+        try:
+            price = await vault.quote(workflow.workflow_id, address, payload, len(definition.phases))
+        except RevertedError:
+            return funding  # A start reports the pricer's error.
+        if price.token is not None:
+            return funding
+        meter = await StreamMeter.of_vault(vault) if longest_stream_s(definition) else None
+        return replace(funding, fee_wei=price.amount, rate=None if meter is None else await meter.rate(None))
 
     async def refine_forecast(self, overview: ScheduleOverview) -> ScheduleOverview:
-        """Correct `lasts_until` for the occurrences that the workflow's streams hold off, which cost nothing."""
-        if overview.is_for_events or overview.lasts_until is None:
-            return overview
-        await self._read_workflow(overview.creator, overview.workflow)
-        if not self._stream_s(overview.creator, overview.workflow):
-            return overview
-        (refined,) = await self._read_overview_page((overview.schedule,), for_events=False)
-        return replace(overview, lasts_until=refined.lasts_until)
+        """Add `lasts_until` and the other fields that depend on fees. The lists omit them, to save requests."""
+        return apply_funding(overview, await self.read_funding(overview))
 
     async def add_trigger_names(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Add the names of the workflow and phase whose results trigger the schedule."""
@@ -372,7 +374,9 @@ class EvmSchedules(LogBasedSchedules):
                 Reason.ENDPOINT_REFUSED,
                 f"Reading the terms of {address} takes more gas than the endpoint allows.",
             )
-        return await (self._with_minimum_value if for_events else self.refine_forecast)(found[0])
+        return await self.refine_forecast(
+            await self._with_minimum_value(found[0]) if for_events else found[0]
+        )
 
     async def allows_overlaps(self, schedule: Address) -> bool:
         """Return True if a time-based schedule starts an occurrence even while its last execution is running."""

@@ -10,6 +10,13 @@ TERMINAL_ERRORS = frozenset(
     {"NotDue", "AlreadyStarted", "OtherEvent", "NothingToRestart", "RestartWindowClosed", "PayloadTooLarge"}
     | {"NoNewerTable"}
 )
+OBSTACLES = {"DepositTooSmall": "deposit", "DailyLimitReached": "daily_limit", "GasTooDear": "gas_price"}
+"""The names of the errors that share the reason code `schedule_unpaid`."""
+
+
+def name_obstacle(rejection: StartRejection) -> str:
+    """Return the cause of a rejected start, as a metric's label."""
+    return OBSTACLES.get(rejection.detail.partition("(")[0], rejection.reason.code)
 
 
 def decode_start_revert(data: bytes) -> StartRejection:

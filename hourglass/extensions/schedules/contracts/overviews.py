@@ -1,40 +1,28 @@
 """Converts the results of the `Schedules` contract's overview functions to `ScheduleOverview` objects."""
 
-from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
+from hourglass.extensions.schedules.contracts.budget import START_GAS, Funding, Usage, forecast_depletion
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
-from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import (
-    Overlap,
-    RecentSpending,
-    estimate_depletion_time,
-    estimate_starts_per_day,
-)
+from hourglass.workflow.schedules import RecentSpending
 
 NEVER = 2**40 - 1
-START_GAS = 400_000
-"""The estimated gas cost of starting an execution. It is used for schedules that have not paid for any start yet."""
 MIN_START_GAS = 100_000
 """The minimum gas that a schedule needs to start an execution."""
 
 
-def decode_timed_overview(
-    fields: tuple[Any, ...], now: int, gas_price_wei: int, stream_s_of: Callable[[Address, str], int]
-) -> ScheduleOverview:
+def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:
     """Decode the state of a time-based schedule.
 
-    The field `due_at` is left unset, and needs a separate contract call. `stream_s_of` returns the timeout of the
-    longest stream in a creator's workflow, or 0 if it is unknown.
+    The field `due_at` is left unset, and needs a separate contract call.
     """
     schedule, owner, terms, limits, spending, next_at, balance = fields
     (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
     creator, workflow, found = decode_terms(terms, runs)
     price = min(gas_price_wei, max_gas_price)
-    stream_s = 0 if found.overlap is Overlap.START else stream_s_of(creator, workflow)
-    expected_wei = estimate_starts_per_day(found, stream_s) * START_GAS * price
     return ScheduleOverview(
         schedule=schedule,
         owner=owner,
@@ -46,7 +34,7 @@ def decode_timed_overview(
         starts=found.when,
         limits=SpendingLimits(*limits),
         spent_today_wei=spent.spent_on_day(now),
-        lasts_until=estimate_depletion_time(balance, spent, per_day, now, expected_wei, stream_s),
+        usage=Usage(now, found, spent, per_day, price),
         can_pay=balance >= MIN_START_GAS * price,
     )
 
@@ -68,8 +56,23 @@ def decode_event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int)
         awaits=EventSchedule(schedule, workflow, emitter, wanted, since),
         limits=SpendingLimits(*limits),
         spent_today_wei=spent.spent_on_day(now),
-        lasts_until=estimate_depletion_time(balance, spent, limits[0], now, 0),
+        usage=Usage(now, None, spent, limits[0], min(gas_price_wei, limits[1])),
         can_pay=balance >= MIN_START_GAS * min(gas_price_wei, limits[1]),
+    )
+
+
+def apply_funding(overview: ScheduleOverview, funding: Funding | None) -> ScheduleOverview:
+    """Add the fields that depend on the workflow's fee and the schedule's refunds."""
+    usage = overview.usage
+    if usage is None or funding is None:
+        return overview
+    start_wei = funding.fee_wei + START_GAS * usage.gas_price_wei
+    return replace(
+        overview,
+        lasts_until=forecast_depletion(overview.balance_wei, overview.next_at, usage, funding),
+        credit_wei=funding.credit_wei,
+        starts_per_day=usage.per_day_wei // start_wei if start_wei else None,
+        can_pay=overview.balance_wei + funding.credit_wei >= MIN_START_GAS * usage.gas_price_wei,
     )
 
 

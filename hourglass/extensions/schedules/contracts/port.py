@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from hourglass.chain.calls import CallContract
+from hourglass.extensions.schedules.contracts.budget import Funding, Usage
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import UNLIMITED_RUNS, Schedule
@@ -119,6 +120,12 @@ class ScheduleOverview:
     """True if the deposit covers a start at the current gas price."""
     is_registered: bool = True
     """True if `creator` is known to have registered the schedule's workflow."""
+    usage: Usage | None = field(default=None, compare=False)
+    """The input of `lasts_until`, which is set once the schedule's funding has been read."""
+    credit_wei: int = 0
+    """The refunds in the fee vault, which the schedule collects when its balance runs out."""
+    starts_per_day: int | None = None
+    """The starts that the daily limit allows at the current prices, or None if the prices are unknown."""
 
     @property
     def is_creator_owned(self) -> bool:
@@ -221,6 +228,10 @@ class Schedules(Protocol):
 
     async def timing(self, schedule: Address) -> Schedule:
         """Return a time-based schedule's immutable terms."""
+        ...
+
+    async def read_funding(self, overview: ScheduleOverview) -> Funding | None:
+        """Return a schedule's fee and refunds, or None if its workflow is not registered."""
         ...
 
     async def occurrence_outcomes(

@@ -88,7 +88,10 @@ def describe_schedule(
     found = _describe_state(schedule, now, due, refusal, before)
     if not is_deposit_low(schedule, now) or found.cause is not None:
         return found
-    deposit, until = format_ether(schedule.balance_wei), format_time(schedule.lasts_until or now)
+    deposit, until = (
+        format_ether(schedule.balance_wei + schedule.credit_wei),
+        format_time(schedule.lasts_until or now),
+    )
     return ScheduleStatus(
         f"{found.sentence} Its deposit of {deposit} lasts until about {until}.",
         Reason.SCHEDULE_RUNS_DRY,

@@ -25,7 +25,11 @@ from hourglass.chain.port import Block
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.schedules.contracts.errors import TERMINAL_ERRORS, format_unpaid_starts
+from hourglass.extensions.schedules.contracts.errors import (
+    TERMINAL_ERRORS,
+    format_unpaid_starts,
+    name_obstacle,
+)
 from hourglass.extensions.schedules.contracts.listing import serving_priority
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
@@ -47,6 +51,7 @@ from hourglass.extensions.schedules.contracts.status import (
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.extensions.schedules.jobs.due_starts import DueStart, DueStarts
 from hourglass.extensions.schedules.jobs.events import EventReader
+from hourglass.extensions.schedules.jobs.forecasts import Forecasts
 from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
 from hourglass.extensions.schedules.jobs.stream_skips import StreamSkips
 from hourglass.reasons import Reason
@@ -164,11 +169,17 @@ class StartWork(Work[DueStart]):
     _logged_debtors: set[Address] = field(default_factory=set)
     """Schedules for which a warning about unpaid starts has already been logged."""
     _events: EventReader = field(init=False)
+    _forecasts: Forecasts = field(init=False)
+    _obstacles: dict[Address, StartRejection] = field(default_factory=dict)
+    """The reason why each schedule's last start was rejected. It outlasts the occurrence, because a frequent schedule
+    gets new occurrences during its backoff.
+    """
     _stream_skips: StreamSkips = field(init=False)
     _skipping: dict[bool, dict[Address, Skip]] = field(default_factory=dict)
     """The schedules that are not polled while their streams run. The key is True for the creators' own schedules."""
 
     def __post_init__(self) -> None:
+        self._forecasts = Forecasts(self.schedules)
         self._missed = MissedRuns(self.schedules)
         self._stream_skips = StreamSkips(self.schedules)
         self._events = EventReader(
@@ -189,13 +200,40 @@ class StartWork(Work[DueStart]):
             self._poll_timed_schedules(is_own=True),
             self._poll_timed_schedules(is_own=False),
             self._events.run(),
+            self._refresh_forecasts(),
         )
+
+    async def _refresh_forecasts(self) -> None:
+        while True:
+            await asyncio.sleep(self._list_refresh_s)
+            await self._forecasts.refresh(self.overview, self.now)
+
+    @property
+    def _list_refresh_s(self) -> float:
+        return min(LIST_REFRESH_S, max(MIN_LIST_REFRESH_S, LIST_REFRESH_POLLS * self.poll_interval_s))
+
+    def _retry_changed(self, overviews: Iterable[ScheduleOverview]) -> None:
+        """End the backoff of blocked schedules that have started, or have more ether or other limits."""
+        for overview in overviews:
+            schedule = overview.schedule
+            if schedule not in self._obstacles or (before := self.find_schedule(schedule)) is None:
+                continue
+            has_started = overview.next_at != before.next_at
+            if has_started:
+                del self._obstacles[schedule]
+            if has_started or overview.balance_wei > before.balance_wei or overview.limits != before.limits:
+                self._unpaid_backoff.clear(schedule)
+                for start in self.starts.by_schedule.get(schedule, {}).values():
+                    if not start.is_started:
+                        start.progress.next_try = min(start.progress.next_try, self.now)
+                self.wakeup.set()
 
     async def _refresh_timed_schedules(self) -> None:
         while True:
             listed = await retry_forever(
                 partial(self.schedules.list_served_schedules, for_events=False), what="schedules"
             )
+            self._retry_changed(listed)
             self.timed = {overview.schedule: overview for overview in listed}
             await self._finish_list_refresh()
 
@@ -204,6 +242,7 @@ class StartWork(Work[DueStart]):
             listed = await retry_forever(
                 partial(self.schedules.list_served_schedules, for_events=True), what="schedules for events"
             )
+            self._retry_changed(listed)
             self.for_events = {overview.schedule: overview for overview in listed}
             active = [
                 overview
@@ -242,10 +281,11 @@ class StartWork(Work[DueStart]):
 
     async def _finish_list_refresh(self) -> None:
         self.starts.retain_schedules(self.timed.keys() | self.for_events.keys())
+        self._obstacles = {
+            address: why for address, why in self._obstacles.items() if self.find_schedule(address)
+        }
         self._list_refreshes += 1
-        await asyncio.sleep(
-            min(LIST_REFRESH_S, max(MIN_LIST_REFRESH_S, LIST_REFRESH_POLLS * self.poll_interval_s))
-        )
+        await asyncio.sleep(self._list_refresh_s)
 
     async def _wait_for_change(self, before: object = None) -> object:
         """Wait for a new block or a refresh of the schedule lists, and return a marker of the current state.
@@ -287,6 +327,7 @@ class StartWork(Work[DueStart]):
                 if addresses
                 else ()
             )
+            self._retry_changed(found)
             for overview in found:
                 if overview.schedule in self.timed:
                     before = self.timed[overview.schedule]
@@ -366,6 +407,7 @@ class StartWork(Work[DueStart]):
             if isinstance(ready, StartRejection):
                 self._handle_start_rejection(start, ready)
                 return
+            self._obstacles.pop(schedule, None)
             if self.stopping.is_set():
                 return
             if occurrence.event is not None and self.turns.me not in self.turns.allowlist:
@@ -408,6 +450,8 @@ class StartWork(Work[DueStart]):
     def _handle_start_rejection(self, start: DueStart, refusal: StartRejection) -> None:
         occurrence, before = start.occurrence, start.progress.error
         if refusal.is_over:
+            if not start.is_started:
+                self._obstacles.pop(occurrence.schedule, None)
             if refusal.skip is not None:
                 self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
             if refusal.reason in (Reason.EVENT_TOO_OLD, Reason.START_UNAUTHORIZED) and not start.is_started:
@@ -418,6 +462,7 @@ class StartWork(Work[DueStart]):
             self._mark_started(start, refusal.may_restart)
             return
         self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
+        self._obstacles[occurrence.schedule] = refusal
         if refusal.reason is Reason.SCHEDULE_UNPAID:
             self._unpaid_backoff.record_failure(occurrence.schedule, self.now)
         start.progress.record_rejection(self.now, refusal.detail)
@@ -451,11 +496,22 @@ class StartWork(Work[DueStart]):
             )
             first, skip = next(waiting, None), self._current_skip(overview.schedule)
             stands = overview if skip is None else replace(overview, next_at=skip.next_at)
-            error = "" if first is None else first.progress.error or self._unpaid_error(overview.schedule)
+            error = "" if first is None else self._start_error(first)
             found.append(
                 ScheduleSnapshot(stands, error, None if first is None else self._to_possible_start(first))
             )
         return tuple(found)
+
+    def _start_error(self, start: DueStart) -> str:
+        schedule = start.occurrence.schedule
+        obstacle = self._obstacles.get(schedule)
+        return start.progress.error or (self._unpaid_error(schedule) if obstacle is None else obstacle.detail)
+
+    def failure_cause(self, start: DueStart) -> str:
+        """Return the name of the obstacle to a due start, or an empty string if none is known."""
+        if (obstacle := self._obstacles.get(start.occurrence.schedule)) is not None:
+            return name_obstacle(obstacle)
+        return "transaction" if start.progress.error else ""
 
     def _current_skip(self, schedule: Address) -> Skip | None:
         for skipping in self._skipping.values():
@@ -472,7 +528,7 @@ class StartWork(Work[DueStart]):
     @property
     def overview(self) -> tuple[ScheduleOverview, ...]:
         """The last known state of all served schedules."""
-        return *self.timed.values(), *self.for_events.values()
+        return tuple(map(self._forecasts.apply, (*self.timed.values(), *self.for_events.values())))
 
     def _unpaid_error(self, schedule: Address) -> str:
         """Return the error for a schedule that is blocked by unpaid starts, or an empty string if it is not blocked."""

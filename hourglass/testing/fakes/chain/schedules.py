@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.budget import Funding, Usage
 from hourglass.extensions.schedules.contracts.errors import TERMINAL_ERRORS, check_gas_price
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
@@ -15,6 +16,7 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI, MemoryChain
+from hourglass.testing.fakes.chain.fee_rules import quote_execution
 from hourglass.testing.fakes.chain.ledger import MinedBlock
 from hourglass.testing.fakes.chain.schedule_rules import overdue_phases
 from hourglass.testing.fakes.chain.schedule_state import (
@@ -25,7 +27,7 @@ from hourglass.testing.fakes.chain.schedule_state import (
 )
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.schedules import Overlap, Schedule
+from hourglass.workflow.schedules import Overlap, RecentSpending, Schedule
 
 
 @dataclass(slots=True)
@@ -47,7 +49,7 @@ class MemorySchedules(LogBasedSchedules):
         """Return all event schedules if `for_events` is set, and all timed schedules otherwise."""
         head_block = await self.chain.visible_head_with_state()
         return tuple(
-            _build_overview(address, record, head_block)
+            _build_overview(address, record, head_block, self.chain.ledger.base_fee_wei + PRIORITY_FEE_WEI)
             for address, record in head_block.state.schedules.items()
             if isinstance(record.kind, EventScheduleState) == for_events
         )
@@ -61,6 +63,15 @@ class MemorySchedules(LogBasedSchedules):
             for overview in await self.list_served_schedules(for_events)
             if overview.schedule in which
         )
+
+    async def read_funding(self, overview: ScheduleOverview) -> Funding | None:
+        """Return a schedule's fee and refunds, or None if its workflow is not registered."""
+        workflow = await self.chain.latest_workflow(overview.creator, overview.workflow)
+        if workflow is None:
+            return None
+        fees, definition = (await self.chain.visible_head_with_state()).state.fees, workflow.definition
+        credit_wei = fees.credits.get(overview.schedule, 0)
+        return Funding(definition, quote_execution(fees, definition), fees.rate, credit_wei)
 
     async def minimum_event_value(self, schedule: Address) -> int | None:
         """Return the minimum value that an event schedule requires in the first word of an event's data.
@@ -108,7 +119,16 @@ class MemorySchedules(LogBasedSchedules):
         return call
 
 
-def _build_overview(address: Address, record: StoredSchedule, head_block: MinedBlock) -> ScheduleOverview:
+def _build_overview(
+    address: Address, record: StoredSchedule, head_block: MinedBlock, gas_price_wei: int
+) -> ScheduleOverview:
+    usage = Usage(
+        head_block.header.timestamp,
+        record.kind.schedule if isinstance(record.kind, TimedScheduleState) else None,
+        RecentSpending(record.spent_on, record.spent_wei, *record.spent_before),
+        record.limits.per_day_wei,
+        min(gas_price_wei, record.limits.max_gas_price_wei),
+    )
     match record.kind:
         case TimedScheduleState() as times:
             starts, awaits, next_at = times.schedule.when, None, times.next_at if record.limits.runs else None
@@ -129,6 +149,7 @@ def _build_overview(address: Address, record: StoredSchedule, head_block: MinedB
         starts=starts,
         awaits=awaits,
         limits=record.limits,
+        usage=usage,
         due_at=_due_timestamp(record, head_block),
     )
 

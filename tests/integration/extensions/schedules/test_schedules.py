@@ -20,8 +20,8 @@ from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts import client
+from hourglass.extensions.schedules.contracts.budget import START_GAS
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
-from hourglass.extensions.schedules.contracts.overviews import START_GAS
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.reasons import Reason
@@ -131,7 +131,7 @@ async def test_occurrences_that_a_stream_holds_off_do_not_shorten_the_forecast(
         listed = [await schedules.refine_forecast(each) for each in await schedules.list_timed_overviews()]
         shown = [await schedules.get_overview(each.schedule) for each in listed]
         for overviews in (listed, shown):
-            assert [round(((each.lasts_until or 0) - now) / DAY_S) for each in overviews] == [2_880, 1]
+            assert [round(((each.lasts_until or 0) - now) / DAY_S) for each in overviews] == [2_878, 1]
 
 
 async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: SharedChain) -> None:
@@ -345,6 +345,6 @@ async def test_schedules_for_events_are_told_like_the_others(shared_chain: Share
         await sender.send(schedules.build_create_event_schedule_call(me, "service", event, LIMITS, 0))
         (stands,) = await schedules.list_event_overviews()
         assert (stands.starts, stands.owner, stands.next_at) == (f"event of {machine}", me, None)
-        assert await schedules.get_overview(stands.schedule) == stands
+        assert await schedules.get_overview(stands.schedule) == await schedules.refine_forecast(stands)
         assert (await schedules.limits(stands.schedule)) == LIMITS
         assert "no deposit" in (await diagnose_schedule(schedules, stands.schedule)).standing.sentence

@@ -28,6 +28,7 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
 from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork, rotation_seed
+from hourglass.extensions.schedules.metrics import schedule_metric_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
@@ -359,3 +360,37 @@ def test_an_event_whose_execution_may_fail_is_looked_at_until_another_is_started
 def test_turns_move_on_with_each_occurrence() -> None:
     firsts = {first_and_second(Occurrence(SCHEDULE, at))[0] for at in range(0, 6_000, 300)}
     assert firsts == {ME, OTHER}
+
+
+@pytest.mark.parametrize(
+    ("reason", "error", "label"),
+    [
+        (Reason.SCHEDULE_UNPAID, "DepositTooSmall(2, 1)", "deposit"),
+        (Reason.SCHEDULE_UNPAID, "DailyLimitReached(1, 2)", "daily_limit"),
+        (Reason.SCHEDULE_UNPAID, "GasTooDear(2, 1)", "gas_price"),
+        (Reason.TABLE_STALE, "TableStale(1, 2)", "table_stale"),
+    ],
+)
+@on_virtual_time
+async def test_a_blocked_schedule_reports_its_cause_without_gaps_and_starts_right_after_a_top_up(
+    reason: Reason, error: str, label: str
+) -> None:
+    contract = Contract(refusals={SCHEDULE: StartRejection(reason, error)})
+    worker = aggregator(contract, ME, turn_s=1.0)
+
+    def failing() -> list[str]:
+        return [
+            each.labels["reason"] for each in next(schedule_metric_families(worker)).samples if each.value
+        ]
+
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(worker.run(group))
+        for minute in range(12):
+            contract.schedules = [timed(due_at=1_000 + 60 * minute)]
+            await asyncio.sleep(60)
+            assert failing() == [label]
+        contract.refusals.clear()
+        contract.schedules = [replace(contract.schedules[0], balance_wei=ETHER)]
+        await asyncio.sleep(5)
+        assert (worker.started, failing()) == (1, [])
+        task.cancel()

@@ -1,0 +1,131 @@
+"""Computes a schedule's default daily limit, and how long its deposit lasts. Does no I/O.
+
+A start pays every phase's fee and its streams' whole deposit. All of that counts against the daily limit, although the
+unused part returns later as credit in the fee vault, which the schedule collects when it needs to.
+"""
+
+from dataclasses import dataclass, replace
+from math import ceil
+
+from hourglass.chain.fees.streams import StreamRate
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.schedules import (
+    Overlap,
+    RecentSpending,
+    Schedule,
+    estimate_depletion_time,
+    estimate_starts_per_day,
+    longest_stream_s,
+    occurrences_per_day,
+)
+from hourglass.workflow.watching import is_watcher
+
+START_GAS = 400_000
+"""The estimated gas cost of starting an execution."""
+DEFAULT_DEPOSIT_DAYS = 10
+"""The default daily limit is at least the deposit divided by this number."""
+BUSY_DAY_STARTS = 24
+"""The starts of a busy day, if alarms or events cause them."""
+LIMIT_MARGIN = 1.25
+"""The default limit's room for late starts, renewals and higher prices."""
+GAS_SPIKE_FACTOR = 100
+"""The default limit also covers the gas of one start at this multiple of the current price."""
+RESERVED_STARTS = 6
+"""The starts that a forecast sets aside if alarms or events cause them, so that the alert precedes a burst's end."""
+
+
+@dataclass(frozen=True, slots=True)
+class Funding:
+    """The fee vault's part of a schedule's finances. A fee in a token counts as zero."""
+
+    definition: WorkflowDefinition
+    fee_wei: int = 0
+    """The payment for one execution, including its stream deposit."""
+    rate: StreamRate | None = None
+    credit_wei: int = 0
+    """The refunds that the schedule has not collected yet."""
+
+    @property
+    def allowance_wei(self) -> int:
+        """The part of the fee that is set aside for the gas of settlements. Nearly all of it is refunded."""
+        if self.rate is None:
+            return 0
+        ticks_wei = replace(self.rate, gas_allowance=0).deposit_for(self.definition)
+        return min(self.fee_wei, self.rate.deposit_for(self.definition) - ticks_wei)
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """The state of a schedule from which its forecast is computed."""
+
+    now: int
+    timing: Schedule | None
+    """None for an event schedule."""
+    spent: RecentSpending
+    per_day_wei: int
+    gas_price_wei: int
+    """The current gas price, up to the schedule's limit."""
+
+
+def starts_on_demand(definition: WorkflowDefinition, timing: Schedule | None) -> bool:
+    """Return True if alarms or events decide how often the schedule starts. `timing` is None for an event schedule."""
+    return timing is None or (timing.overlap is not Overlap.START and is_watcher(definition))
+
+
+def busy_day_starts(definition: WorkflowDefinition, timing: Schedule | None) -> float:
+    """Return the starts that a schedule should be able to pay for in one day."""
+    if timing is None:
+        return BUSY_DAY_STARTS
+    stream_s = longest_stream_s(definition)
+    if not starts_on_demand(definition, timing):
+        return estimate_starts_per_day(timing, stream_s)
+    idle = estimate_starts_per_day(timing, _idle_s(definition))
+    return min(occurrences_per_day(timing), int(idle) + BUSY_DAY_STARTS)
+
+
+def default_daily_limit(
+    definition: WorkflowDefinition,
+    timing: Schedule | None,
+    deposit_wei: int,
+    fee_wei: int,
+    gas_price_wei: int,
+) -> int:
+    """Return the daily limit in wei for a schedule whose owner has chosen none.
+
+    The limit may exceed the deposit, so that a top-up is enough to restart a schedule that began with little ether.
+    """
+    starts = ceil(max(1, busy_day_starts(definition, timing)) * LIMIT_MARGIN)
+    gas_wei = START_GAS * gas_price_wei
+    return max(deposit_wei // DEFAULT_DEPOSIT_DAYS, starts * (fee_wei + gas_wei) + GAS_SPIKE_FACTOR * gas_wei)
+
+
+def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, funding: Funding) -> int | None:
+    """Return the time from which a start may fail for lack of ether, or None if that is not foreseeable.
+
+    The estimate errs early: it assumes that every phase runs, and ignores refunds that are still locked.
+    """
+    timing, spent, gas_wei = usage.timing, usage.spent, START_GAS * usage.gas_price_wei
+    start_wei = funding.fee_wei + gas_wei
+    if not start_wei:
+        return None
+    # Settling and refunding a stream take about as much gas as its start.
+    kept_wei = start_wei - max(0, funding.allowance_wei - gas_wei)
+    reserve_wei = start_wei
+    if starts_on_demand(funding.definition, timing):
+        reserve_wei = max(start_wei, min(RESERVED_STARTS * start_wei, usage.per_day_wei))
+    spare_wei = balance_wei + funding.credit_wei - reserve_wei
+    wait_s = max(0, (next_at or 0) - usage.now)
+    if spare_wei < 0:
+        return usage.now + wait_s
+    idle_s = 0 if timing is None or timing.overlap is Overlap.START else _idle_s(funding.definition)
+    expected_wei = 0 if timing is None else estimate_starts_per_day(timing, idle_s) * start_wei
+    # The recorded spending and the limit include refundable amounts, so the balance is scaled to match.
+    gross_wei = spare_wei * start_wei // max(kept_wei, 1)
+    until = estimate_depletion_time(gross_wei, spent, usage.per_day_wei, usage.now, expected_wei, idle_s)
+    return None if until is None else until + wait_s
+
+
+def _idle_s(definition: WorkflowDefinition) -> int:
+    """Return how long an execution runs if nothing happens, or 0 if it neither streams nor watches."""
+    watching_s = max(phase.timeout_s for phase in definition.phases) if is_watcher(definition) else 0
+    return longest_stream_s(definition) or watching_s

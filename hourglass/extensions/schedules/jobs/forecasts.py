@@ -1,0 +1,75 @@
+"""Keeps the fees and refunds of the served schedules, from which their deposits' forecasts are computed."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import structlog
+
+from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.budget import Funding
+from hourglass.extensions.schedules.contracts.listing import serving_priority
+from hourglass.extensions.schedules.contracts.overviews import apply_funding
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Schedules
+from hourglass.extensions.schedules.contracts.status import is_active, is_deposit_low
+from hourglass.workflow.identifiers import Address
+
+MAX_READS_PER_REFRESH = 5
+"""Anyone can create schedules, and each read takes up to ten requests."""
+MIN_AGE_S, LOW_DEPOSIT_AGE_S, MAX_AGE_S = 60.0, 240.0, 6 * 3_600.0
+"""Seconds until the next read: after the balance has changed, while a creator's deposit is low, and otherwise."""
+
+log = structlog.get_logger(__name__)
+
+
+class _Reading(NamedTuple):
+    at: float
+    balance_wei: int | None
+    """None if the read failed."""
+    funding: Funding | None
+
+
+@dataclass(slots=True)
+class Forecasts:
+    """Reads each schedule's funding when it is likely to have changed."""
+
+    schedules: Schedules
+    _readings: dict[Address, _Reading] = field(default_factory=dict)
+
+    def apply(self, overview: ScheduleOverview) -> ScheduleOverview:
+        """Return the overview with its forecast, if the schedule's funding has been read."""
+        reading = self._readings.get(overview.schedule)
+        return apply_funding(overview, None if reading is None else reading.funding)
+
+    async def refresh(self, overviews: Iterable[ScheduleOverview], now: float) -> None:
+        """Read a few outdated schedules, and forget those that are no longer served. `now` is the event loop time."""
+        served = {
+            overview.schedule: overview
+            for overview in sorted(overviews, key=serving_priority)
+            if overview.usage is not None and overview.is_registered and is_active(overview)
+        }
+        self._readings = {address: known for address, known in self._readings.items() if address in served}
+        outdated = [overview for overview in served.values() if self._is_outdated(overview, now)]
+        outdated.sort(key=lambda overview: (not overview.is_creator_owned, self._reading(overview).at))
+        for overview in outdated[:MAX_READS_PER_REFRESH]:
+            try:
+                reading = _Reading(now, overview.balance_wei, await self.schedules.read_funding(overview))
+            except ChainError as error:
+                log.info(
+                    "a schedule's fees could not be read",
+                    schedule=str(overview.schedule),
+                    detail=error.detail,
+                )
+                reading = _Reading(now, None, self._reading(overview).funding)
+            self._readings[overview.schedule] = reading
+
+    def _reading(self, overview: ScheduleOverview) -> _Reading:
+        return self._readings.get(overview.schedule, _Reading(float("-inf"), None, None))
+
+    def _is_outdated(self, overview: ScheduleOverview, now: float) -> bool:
+        assert overview.usage is not None
+        reading = self._reading(overview)
+        if reading.balance_wei != overview.balance_wei:
+            return now >= reading.at + MIN_AGE_S
+        is_low = overview.is_creator_owned and is_deposit_low(overview, overview.usage.now)
+        return now >= reading.at + (LOW_DEPOSIT_AGE_S if is_low else MAX_AGE_S)
