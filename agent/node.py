@@ -112,6 +112,7 @@ async def run(
             lambda: [
                 *node.io.outdated_peers.warnings(),
                 *node.io.missed_ticks.warnings(),
+                *node.io.signing.warnings(node.io.missed_ticks.is_running),
                 *node.releases.warnings(),
             ],
         )

@@ -61,9 +61,9 @@ def may_speculate_without_alarm(phase: PhaseDefinition) -> bool:
     """Return False for a phase that is never speculative, or only on inputs that an alarm dates."""
     if not phase.dependencies or PLANS[phase.phase_type].ticks:
         return False
-    if not phase.trigger_condition or not alarm_phases_in(
-        decode(phase.trigger_condition, phase.dependencies)
-    ):
+    if not phase.trigger_condition:
+        return True
+    if not set(alarm_phases_in(decode(phase.trigger_condition, phase.dependencies))):
         return True
     return can_run_speculatively(phase, [(index, encode_found(Found(b""))) for index in phase.dependencies])
 

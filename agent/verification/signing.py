@@ -1,5 +1,6 @@
 """Passes verified values to the operator's signer without blocking the event loop."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import structlog
@@ -11,9 +12,10 @@ from agent.signer.queue import SigningQueue
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.timed_steps import timed_step
 from agent.tracing import AgentSpans
+from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.errors import SignerError
+from hourglass.errors import HourglassError, SignerError
 from hourglass.reasons import Reason
 from messages.types import Attestation, Observation
 
@@ -21,6 +23,7 @@ MAX_DEFERRALS = 4_096
 """Maximum number of deferrals whose outcome is cached. Matches the node's limit on duties."""
 RECHECK_S = 60.0
 """Seconds after which a deferral is requested again. A remote signer may have restarted or been upgraded."""
+MAX_WARNINGS = 20
 
 log = structlog.get_logger(__name__)
 
@@ -77,3 +80,18 @@ class NodeSigning:
                 )
         self._deferrals.put_most_recent(deferral, (loop_time(), rejection))
         return rejection
+
+    def warnings(self, is_streaming: Callable[[ObservationSlot], bool]) -> list[HourglassError]:
+        """Return the first `MAX_WARNINGS` waiting executions with work that the journal does not cover."""
+        warnings = []
+        for deferral, (checked_at, rejection) in self._deferrals.items():
+            slot = deferral.slot
+            if rejection and (loop_time() < checked_at + 2 * RECHECK_S or is_streaming(slot)):
+                work = (
+                    f"may refuse the first attempt of the phases after phase {slot.phase_index}"
+                    if deferral.is_speculation
+                    else f"cannot sign attempt {slot.attempt} of phase {slot.phase_index}"
+                )
+                detail = f"Execution 0x{slot.execution_id.hex()}: this operator {work}."
+                warnings.append(HourglassError(rejection.reason, detail))
+        return warnings[:MAX_WARNINGS]

@@ -1,8 +1,10 @@
 """A hostile aggregator, quorum and workflow try to obtain conflicting signatures across a gap in the journal."""
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import samples
@@ -17,13 +19,16 @@ from agent.journal.port import SlotJournal
 from agent.journal.pruning import DAY_S
 from agent.journal.sqlite import Journal
 from agent.read_point import ReadBlock
+from agent.signer.queue import SigningQueue
 from agent.signer.signer import Signer
 from agent.signer.unsigned import Deferral
+from agent.verification.signing import RECHECK_S, NodeSigning
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
+from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import MAX_ROUND_TIMEOUT_S
 from hourglass.workflow.alarms import Found, encode_found
 from hourglass.workflow.phases import PhaseType
@@ -210,3 +215,24 @@ def test_a_deferral_survives_a_restart_and_a_move_and_is_pruned_at_last(tmp_path
         for day in (2, 40):
             signer.record_heartbeat(DUE + day * DAY_S)
         assert not journal.read_deferrals()
+
+
+def test_an_agent_warns_of_uncovered_work_for_as_long_as_the_execution_waits() -> None:
+    async def main() -> None:
+        signing = NodeSigning(restart(START + 600), SigningQueue(), Mock(), Mock())
+        assert await signing.defer(replace(HOLD, began=START + 700)) is None
+        assert not signing.warnings(lambda _: True)
+        assert await signing.defer(replace(HOLD, is_speculation=True))
+        assert [warning.reason for warning in signing.warnings(lambda _: False)] == [Reason.BELOW_WATERMARK]
+        await asyncio.sleep(3 * RECHECK_S)
+        assert signing.warnings(lambda _: True)
+        assert not signing.warnings(lambda _: False)
+
+    run_simulated(main, 0)
+
+
+async def test_a_signer_without_deferrals_blocks_no_work_and_is_not_asked_at_each_poll() -> None:
+    signer = Mock(is_remote=True, defer=Mock(side_effect=SignerError(Reason.UNKNOWN_MESSAGE)))
+    signing = NodeSigning(signer, SigningQueue(), Mock(), Mock())
+    assert [await signing.defer(HOLD) for _ in range(3)] == [None] * 3
+    assert signer.defer.call_count == 1
