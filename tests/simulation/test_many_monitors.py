@@ -3,6 +3,8 @@
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from typing import Any
+from unittest.mock import patch
 
 import pytest
 from simulation.keeper_network import CONSUMER, POOL, Run, keeper, simulate
@@ -11,7 +13,9 @@ from agent.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
 from hourglass.devtools.bench import monitor_requests
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.testing.contract_answers import build_mock_contracts
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
@@ -69,7 +73,8 @@ def test_agents_notice_one_monitors_cancellation_without_an_aggregator(reads_cha
     run(script, reads_chain)
 
 
-def test_an_aggregator_makes_only_shared_requests_for_a_scheduled_monitor() -> None:
+@pytest.mark.parametrize("overlap", ["wait", "skip"])
+def test_an_aggregator_makes_only_shared_requests_for_a_scheduled_monitor(overlap: Any) -> None:
     async def script(run: Run) -> None:
         run.network.ledger.contracts = build_mock_contracts(
             {
@@ -80,12 +85,24 @@ def test_an_aggregator_makes_only_shared_requests_for_a_scheduled_monitor() -> N
         await asyncio.sleep(150)
         requests = run.network.aggregator.chain.request_counts
         requests.clear()
-        await asyncio.sleep(600)
+        with patch.object(
+            MemorySchedules, "read_overviews", autospec=True, side_effect=MemorySchedules.read_overviews
+        ) as polls:
+            await asyncio.sleep(600)
+        assert polls.call_count == 0
         assert requests.pop("call_views") == 10
         assert set(requests) <= {"head", "events", "events_of", "aggregators"}
         assert requests.total() <= 6 * 600 // BLOCK_S, "following the chain, and listing all schedules"
 
-    simulate(keeper(list, is_scheduled=True, interval="2m", timeout="1d"), 0, script)
+        ledger = run.network.ledger
+        (schedule,), (execution,) = ledger.latest_block.state.schedules, ledger.latest_block.state.executions
+        ledger.send(EvmSchedules.build_owner_call(schedule, "cancel", execution), run.network.admin)
+        await asyncio.sleep(4 * BLOCK_S)
+        assert len(run.executions) == 2
+
+    monitor = keeper(list, interval="2m", timeout="1d")
+    monitor.every("12s", overlap=overlap)
+    simulate(monitor, 0, script)
 
 
 @pytest.mark.soak

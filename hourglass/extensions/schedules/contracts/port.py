@@ -234,6 +234,10 @@ class Schedules(Protocol):
         """Return a schedule's fee and refunds, or None if its workflow is not registered."""
         ...
 
+    async def last_execution(self, schedule: Address) -> ExecutionId | None:
+        """Return a time-based schedule's latest execution. A schedule that allows overlaps records none."""
+        ...
+
     async def occurrence_outcomes(
         self, schedule: Address, since: BlockNumber
     ) -> tuple[OccurrenceOutcome, ...]:

@@ -55,6 +55,7 @@ from hourglass.extensions.schedules.jobs.forecasts import Forecasts
 from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
 from hourglass.extensions.schedules.jobs.stream_skips import StreamSkips
 from hourglass.reasons import Reason
+from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 LIST_REFRESH_S = 30.0
@@ -175,7 +176,7 @@ class StartWork(Work[DueStart]):
     gets new occurrences during its backoff.
     """
     _stream_skips: StreamSkips = field(init=False)
-    _skipping: dict[bool, dict[Address, Skip]] = field(default_factory=dict)
+    _skipping: dict[bool, dict[Address, Skip | None]] = field(default_factory=dict)
     """The schedules that are not polled while their streams run. The key is True for the creators' own schedules."""
 
     def __post_init__(self) -> None:
@@ -191,6 +192,11 @@ class StartWork(Work[DueStart]):
     def on_block(self, head: HeadAdvanced) -> None:
         """Record the new head block, which triggers the next poll of the schedules."""
         self.head = head.block
+
+    def add(self, logged: Any) -> None:
+        """Record that a schedule may have a new latest execution."""
+        if isinstance(logged, LoggedEvent) and isinstance(logged.event, WorkflowExecutionStarted):
+            self._stream_skips.record_start(logged.event.initiator)
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the background tasks that refresh the schedule lists and poll for due occurrences."""
@@ -341,7 +347,9 @@ class StartWork(Work[DueStart]):
                 self.wakeup.set()
             poll_token = await self._wait_for_change(poll_token)
 
-    async def _find_stream_skips(self, due: list[ScheduleOverview], now: int | None) -> dict[Address, Skip]:
+    async def _find_stream_skips(
+        self, due: list[ScheduleOverview], now: int | None
+    ) -> dict[Address, Skip | None]:
         if now is None or not due:
             return {}
         streaming, addresses = self.find_streaming(), (overview.schedule for overview in due)

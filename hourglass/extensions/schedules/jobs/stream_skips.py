@@ -1,13 +1,13 @@
-"""Computes the occurrences that schedules skip while their streams run.
+"""Finds the schedules that wait or skip their occurrences while their streams run.
 
-A monitor's schedule is due every minute for days. Simulating each of those starts would take tens of thousands of
-requests a day.
+A monitor's schedule is due every minute for days. Polling it would take at least one request for each block.
 """
 
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.listing import MAX_TRACKED
@@ -15,7 +15,10 @@ from hourglass.extensions.schedules.contracts.port import Schedules, Skip
 from hourglass.extensions.schedules.contracts.skips import skips_for_free
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.occurrences import last_occurrence, next_occurrence_after
-from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.schedules import Overlap, Schedule
+
+RECHECK_S = 3_600.0
+"""Seconds for which a schedule's latest execution is cached, in case the endpoint omitted a later start."""
 
 
 @dataclass(slots=True)
@@ -24,16 +27,32 @@ class StreamSkips:
 
     schedules: Schedules
     _timings: BoundedCache[Address, Schedule] = field(default_factory=lambda: BoundedCache(MAX_TRACKED))
+    _latest: BoundedCache[Address, tuple[ExecutionId | None, float]] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED)
+    )
 
-    async def find(self, streaming: Mapping[Address, ExecutionId], now: int) -> dict[Address, Skip]:
-        """Return the skips that need no transaction, given the running execution of each due schedule."""
-        skips = {}
+    async def find(self, streaming: Mapping[Address, ExecutionId], now: int) -> dict[Address, Skip | None]:
+        """Return the due schedules that need no transaction, each with its skip, or None if the schedule waits."""
+        found: dict[Address, Skip | None] = {}
         for schedule, execution in streaming.items():
-            if schedule not in self._timings:
-                with suppress(ChainError):  # The schedule is then polled like any other.
-                    self._timings[schedule] = await self.schedules.timing(schedule)
-            timing = self._timings.get(schedule)
-            # The last occurrence needs its transaction, because no later start would end the schedule.
-            if timing and skips_for_free(timing) and (next_at := next_occurrence_after(timing, now)):
-                skips[schedule] = Skip(last_occurrence(timing, now), execution, next_at)
-        return skips
+            with suppress(ChainError):  # The schedule is then polled like any other.
+                timing = self._timings.get(schedule) or await self.schedules.timing(schedule)
+                self._timings[schedule] = timing
+                # The last occurrence needs its transaction, because no later start would end the schedule.
+                next_at = next_occurrence_after(timing, now) if skips_for_free(timing) else None
+                if (next_at or timing.overlap is Overlap.WAIT) and await self._is_latest(schedule, execution):
+                    found[schedule] = (
+                        Skip(last_occurrence(timing, now), execution, next_at) if next_at else None
+                    )
+        return found
+
+    def record_start(self, initiator: Address) -> None:
+        """Read a schedule's latest execution again. After `startNow`, an earlier execution holds nothing back."""
+        self._latest.pop(initiator, None)
+
+    async def _is_latest(self, schedule: Address, execution: ExecutionId) -> bool:
+        latest, expires_at = self._latest.get(schedule, (None, 0.0))
+        if latest != execution or loop_time() >= expires_at:
+            latest = await self.schedules.last_execution(schedule)
+            self._latest[schedule] = latest, loop_time() + RECHECK_S
+        return latest == execution
