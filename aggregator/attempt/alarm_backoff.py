@@ -20,6 +20,11 @@ from hourglass.workflow.tick_depth import read_delay_s
 
 MAX_EARLIER_EXECUTIONS = 64
 """The number of executions that are read. An alarm that outlasts them starts again at the first wait."""
+MAX_BACKLOG_ACTIONS = 10
+"""The actions in a row before the wait grows, for an alarm that is a `bool` or a number.
+
+Such an alarm does not name its work, so batches of a backlog look like an action without effect.
+"""
 REPEAT_SLACK_S = 120
 """An alarm counts as a repetition if it came within an interval and this many seconds after its wait."""
 
@@ -73,6 +78,7 @@ def find_alarm_backoff(
 def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
     """Double the wait for each alarm that came back as soon as it could, and caused the same work."""
     wait_s = first_s = min(FIRST_BACKOFF_S, plan.max_backoff_s)
+    actions = 1
     for earlier, later in pairwise(alarms):
         late_s = later.time - earlier.time - wait_s
         # An action that outlasts the wait delays the next execution, whose first value then repeats the alarm.
@@ -80,7 +86,9 @@ def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
             later.is_first_value or late_s <= plan.interval_s + read_delay_s(plan.depth) + REPEAT_SLACK_S
         )
         is_repeated = later.work == earlier.work and late_s >= 0 and is_prompt
-        wait_s = min(2 * wait_s, plan.max_backoff_s) if is_repeated else first_s
+        actions = actions + 1 if is_repeated else 1
+        may_be_backlog = not _subject(later.value) and actions < MAX_BACKLOG_ACTIONS
+        wait_s = min(2 * wait_s, plan.max_backoff_s) if is_repeated and not may_be_backlog else first_s
     return wait_s
 
 

@@ -43,13 +43,16 @@ def wait_s(earlier: Sequence[ExecutionState], max_backoff: str = "1h") -> int | 
     return backoff and backoff.wait_s
 
 
-def test_the_wait_doubles_up_to_its_limit_and_stays_there() -> None:
+@pytest.mark.parametrize(
+    ("alarm", "short_waits"), [(INTS.encode([7]), 1), (TRUE, 9)], ids=["list", "backlog"]
+)
+def test_the_wait_doubles_up_to_its_limit_and_stays_there(alarm: bytes, short_waits: int) -> None:
     executions, time, waits = [], 0, []
-    for _ in range(24):
-        executions.append(ended(time))
+    for _ in range(23 + short_waits):
+        executions.append(ended(time, alarm))
         waits.append(wait_s(executions))
         time += waits[-1] + 12
-    assert waits == [60, 120, 240, 480, 960, 1_920, *[3_600] * 18]
+    assert waits == [*[60] * short_waits, 120, 240, 480, 960, 1_920, *[3_600] * 18]
 
 
 @pytest.mark.parametrize(
@@ -59,14 +62,12 @@ def test_the_wait_doubles_up_to_its_limit_and_stays_there() -> None:
         pytest.param([ended(0), ended(60, b"")], None, id="idle since"),
         pytest.param([ended(0, initiator=OTHER)], None, id="another initiator"),
         pytest.param([ended(0), ended(30, None)], 60, id="cancelled since"),
-        pytest.param([ended(0, version=V1), ended(60, version=V1)], 60, id="new release"),
-        pytest.param([ended(0), ended(36)], 60, id="cleared and came back early"),
+        pytest.param([ended(run * 60, version=V1) for run in range(10)], 60, id="new release"),
+        pytest.param([ended(run * 36) for run in range(12)], 60, id="cleared and came back early"),
         pytest.param([ended(hour * 3_600) for hour in range(20)], 60, id="hourly upkeep"),
-        pytest.param(
-            [ended(0, action=INTS.encode([1])), ended(60, action=INTS.encode([2]))], 60, id="progress"
-        ),
-        pytest.param([ended(run * 900, ticks=1) for run in range(5)], 960, id="slow action"),
-        pytest.param([ended(0, INT.encode(5)), ended(60, INT.encode(6))], 120, id="drifting number"),
+        pytest.param([ended(run * 60, action=INTS.encode([run])) for run in range(12)], 60, id="progress"),
+        pytest.param([ended(run * 900, ticks=1) for run in range(13)], 960, id="slow action"),
+        pytest.param([ended(run * 60, INT.encode(5 + run)) for run in range(10)], 120, id="drifting number"),
     ],
 )
 def test_only_a_repetition_of_the_same_work_lengthens_the_wait(
