@@ -1,0 +1,76 @@
+"""Each template's suggested funding fits the default fees, and its forecast warns in time."""
+
+import sys
+from dataclasses import dataclass, replace
+
+import pytest
+import yaml
+from guides import uncomment_funding
+
+from hourglass.chain.fees.streams import StreamRate
+from hourglass.devtools.bench.template_service import FEES, GWEI
+from hourglass.extensions.schedules.contracts.budget import (
+    START_GAS,
+    Funding,
+    Usage,
+    busy_day_starts,
+    default_daily_limit,
+    forecast_depletion,
+    starts_on_demand,
+)
+from hourglass.extensions.schedules.contracts.status import LOW_DEPOSIT_WARNING_S
+from hourglass.operations.project.funding_settings import FundingConfig
+from hourglass.operations.project.templates import TEMPLATES, templates
+from hourglass.project.workflow_files import load_workflow
+from hourglass.workflow.schedules import DAY_S, RecentSpending
+
+NOW = 20_000 * DAY_S
+RATE = StreamRate(FEES.stream_fee_per_second, FEES.stream_gas_allowance, per_tick=FEES.stream_fee_per_tick)
+
+
+@dataclass
+class Service:
+    deposit_wei: int
+    usage: Usage
+    funding: Funding
+
+    def start_wei(self, gwei: int = 1) -> int:
+        return self.funding.fee_wei + START_GAS * gwei * GWEI
+
+    def is_low(self, balance_wei: int, credit_wei: int = 0) -> bool:
+        until = forecast_depletion(
+            balance_wei, None, self.usage, replace(self.funding, credit_wei=credit_wei)
+        )
+        return until is not None and until <= NOW + LOW_DEPOSIT_WARNING_S
+
+
+@pytest.fixture(params=templates())
+def service(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Service:
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    folder = TEMPLATES / request.param
+    project = yaml.safe_load(uncomment_funding((folder / "hourglass.yaml").read_text("utf-8")))
+    budget = FundingConfig.model_validate(project["funding"]).schedules
+    workflow = load_workflow(str(folder / "workflow.py"))
+    definition, timing = workflow.compile(), next(iter(workflow.schedules), None)
+    fee_wei = FEES.phase_fee * len(definition.phases) + RATE.deposit_for(definition)
+    limit_wei = budget.per_day or default_daily_limit(definition, timing, budget.deposit, fee_wei, GWEI)
+    usage = Usage(NOW, timing, RecentSpending(), limit_wei, GWEI)
+    return Service(budget.deposit, usage, Funding(definition, fee_wei, RATE))
+
+
+def test_a_busy_day_with_four_hours_at_200_gwei_fits_without_any_refund(service: Service) -> None:
+    starts = max(2, busy_day_starts(service.funding.definition, service.usage.timing))
+    in_spike = max(1, starts // 6)
+    day_wei = (starts - in_spike) * service.start_wei() + in_spike * service.start_wei(200)
+    assert day_wei <= min(service.usage.per_day_wei, service.deposit_wei)
+    assert service.usage.per_day_wei < 31 * service.start_wei(), "the limit bounds abuse"
+
+
+def test_a_fresh_deposit_raises_no_alert_and_refunds_count_as_ether(service: Service) -> None:
+    assert not service.is_low(service.deposit_wei - service.start_wei())
+    assert not service.is_low(1, credit_wei=service.deposit_wei)
+
+
+def test_the_alert_comes_while_several_starts_are_left(service: Service) -> None:
+    left = 5 if starts_on_demand(service.funding.definition, service.usage.timing) else 2
+    assert service.is_low(left * service.start_wei())
