@@ -113,8 +113,8 @@ class PythonPerformer:
     """The hash that each workflow's definition would have if it did not name a release."""
     has_stream: bool = False
     """True if one of the workflows has a stream."""
-    pinned_chains: frozenset[int] = frozenset()
-    """The declared chains of the workflows that have a deterministic phase."""
+    read_depths: frozenset[tuple[int, int]] = frozenset()
+    """Each chain that a workflow may read at a fixed block, with that workflow's greatest `depth`."""
     landlock_abi: int = 0
     """The Landlock ABI version that confines the worker, or 0 if the worker is not confined."""
     _poll_intervals: dict[tuple[bytes, int], int] = field(default_factory=dict)
@@ -582,10 +582,10 @@ class PythonPerformer:
             egress.prepare()
         self._task_workflow_index = task_handlers[0] if task_handlers else None
         self.definitions = definitions
-        self.pinned_chains = frozenset(
-            chain_id
+        self.read_depths = frozenset(
+            (chain_id, workflow.read_depth)
             for workflow in hello.loaded
-            if not workflow.only_observes
+            if workflow.read_depth is not None
             for chain_id in workflow.chains
         )
         self.has_stream = any(workflow.has_stream for workflow in hello.loaded)

@@ -11,6 +11,7 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.settings.types import StrictModel
 from hourglass.workflow.authored_phase import MAX_CHECK_INTERVAL_S
 from hourglass.workflow.definition import MAX_PHASES
+from hourglass.workflow.tick_depth import MAX_DEPTH as MAX_TICK_DEPTH
 
 MAX_MESSAGE_BYTES = 4 * 2**20
 MAX_LIST_ITEMS = 1_024
@@ -226,7 +227,8 @@ class LoadedWorkflow(StrictModel):
         ],
         Field(max_length=MAX_PHASES),
     ]
-    only_observes: Annotated[bool, Field(strict=True)] = False
+    read_depth: Annotated[int, Field(strict=True, ge=0, le=MAX_TICK_DEPTH)] | None = None
+    """The greatest `depth` of a phase that reads a fixed block, or None if all phases read the head."""
     has_stream: Annotated[bool, Field(strict=True)] = False
     hosts: tuple[str, ...] = ()
     secrets: tuple[str, ...] = ()

@@ -65,7 +65,7 @@ from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.keyed.observations import KEYED, drop_invalid_items
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import with_release
-from hourglass.workflow.series import TickValue, decode_observations
+from hourglass.workflow.series import TickValue, decode_observations, depth_of
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import encode_filtered_condition, filtered_event_at
 from hourglass.workflow.value_codecs import BYTES, INT, type_name
@@ -146,8 +146,14 @@ def describe_workflow(workflow: Workflow, release: bytes | None = None) -> Messa
         "definition": None if definition is None else definition_hash(definition),
         "plain_definition": None if plain is None else definition_hash(plain),
         "has_stream": definition is not None and any(phase.is_stream for phase in definition.phases),
-        "only_observes": definition is not None
-        and all(PLANS[phase.phase_type].observes for phase in definition.phases),
+        "read_depth": max(
+            (
+                depth_of(phase)
+                for phase in (definition.phases if definition else ())
+                if depth_of(phase) or not PLANS[phase.phase_type].observes
+            ),
+            default=None,
+        ),
         "hosts": workflow.hosts,
         "secrets": workflow.secrets,
         "chains": workflow.chains,

@@ -29,8 +29,8 @@ class LoadedCode(Performer, Protocol):
         ...
 
     @property
-    def pinned_chains(self) -> frozenset[int]:
-        """The declared chains that a handler may read at a fixed block."""
+    def read_depths(self) -> frozenset[tuple[int, int]]:
+        """Each chain that a workflow may read at a fixed block, with that workflow's greatest `depth`."""
         ...
 
 

@@ -90,7 +90,14 @@ class Preparer:
                 self._state.update(job.digest, loaded_in=runtime.fingerprint)
                 job.code = code
                 if declared := self._state.records[job.digest].chains:
-                    self._state.depths.require(job.digest, code.pinned_chains.intersection(declared))
+                    self._state.depths.require(
+                        job.digest,
+                        {
+                            chain_id: depth
+                            for chain_id, depth in sorted(code.read_depths)
+                            if chain_id in declared
+                        },
+                    )
                 self._state.update(job.digest, has_loaded=True, failure=None)
                 self._keep_accepted(job)
                 self._state.update(

@@ -5,7 +5,7 @@ its workflow declares.
 """
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -17,6 +17,9 @@ from messages.releases import ReleaseState, ReleaseStatus
 
 RETRY_S = 30.0
 
+Need = tuple[int, int]
+"""A chain ID, and the number of source blocks by which a read lies behind the head."""
+
 
 @dataclass(slots=True)
 class StateDepths:
@@ -26,14 +29,18 @@ class StateDepths:
     confirmations: int
     configured: Collection[int]
     """The IDs of the other chains that have an endpoint."""
-    _needs: dict[bytes, list[int]] = field(default_factory=dict)
-    _problems: dict[int, str] = field(default_factory=dict)
+    _needs: dict[bytes, list[Need]] = field(default_factory=dict)
+    _problems: dict[Need, str] = field(default_factory=dict)
     """The outcome of each chain's latest probe, which is empty if the chain passed."""
     _has_need: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def require(self, digest: bytes, chain_ids: Collection[int]) -> None:
-        """Record that a release may read these chains at a fixed block."""
-        needed = [chain_id for chain_id in self.configured if chain_id in chain_ids]
+    def require(self, digest: bytes, depths: Mapping[int, int]) -> None:
+        """Record that a release may read these chains at a fixed block. The values are the ticks' `depth`, or 0."""
+        # A tick can be due up to one block time after the head block.
+        behind = {
+            chain_id: max(self.confirmations, depth + 1 if depth else 0) for chain_id, depth in depths.items()
+        }
+        needed = [(chain_id, behind[chain_id]) for chain_id in self.configured if chain_id in behind]
         if self.source is not None and self._needs.get(digest) != needed:
             self._needs[digest] = needed
             self._has_need.set()
@@ -46,7 +53,7 @@ class StateDepths:
         """Return the state to report. A release is ready only once all its chains have passed."""
         if not state.is_ready:
             return state
-        outcomes = [self._problems.get(chain_id) for chain_id in self._needs.get(digest, ())]
+        outcomes = [self._problems.get(need) for need in self._needs.get(digest, ())]
         if any(outcomes):
             return ReleaseState(ReleaseStatus.MISSING_ENDPOINT, ", ".join(filter(None, outcomes)))
         return ReleaseState(ReleaseStatus.INSTALLING) if None in outcomes else state
@@ -55,18 +62,19 @@ class StateDepths:
         """Probe until cancelled, and set `changed` after each probe."""
         while True:
             self._has_need.clear()
-            for chain_id in sorted(set[int]().union(*self._needs.values())):
-                if self._problems.get(chain_id) != "":
-                    self._problems[chain_id] = await self._probe(chain_id, chains[chain_id].state)
+            for need in sorted(set[Need]().union(*self._needs.values())):
+                if self._problems.get(need) != "":
+                    self._problems[need] = await self._probe(chains, *need)
                     changed.set()
             with suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S if any(self._problems.values()) else None):
                     await self._has_need.wait()
 
-    async def _probe(self, chain_id: int, chain: ChainState) -> str:
+    async def _probe(self, chains: OtherChains, chain_id: int, blocks: int) -> str:
+        chain = chains[chain_id].state
         assert self.source is not None
         try:
-            age_s = await pinned_read_age_s(self.source, self.confirmations)
+            age_s = await pinned_read_age_s(self.source, blocks)
             return "" if await keeps_state(chain, age_s) else f"chain {chain_id} with {age_s:.0f} s of state"
         except HourglassError as error:
             # The outcome is published, and an error's detail names the endpoint.

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
+from hourglass.chain.config import ChainConfig, ConnectionConfig
 from hourglass.chain.destination_config import (
     AgentChainConfig,
     OtherChainConfig,
@@ -15,9 +15,9 @@ from hourglass.chain.destination_config import (
 )
 from hourglass.chain.transactions.account import open_account
 from hourglass.cli.doctor.account import cost_of_result, evaluate_balance
-from hourglass.cli.doctor.chain import check_endpoints
+from hourglass.cli.doctor.chain import check_endpoints, endpoint_needs
 from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, warns
 from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import (
@@ -52,10 +52,10 @@ async def _check_chain(
     resources: NodeResources, source_chain: EvmChain, entry: AgentChainConfig | WatchedChainConfig
 ) -> list[CheckResult]:
     if entry.deliveries is None:
-        return await check_endpoints(resources, entry)
+        return await _check_connection(resources, entry)
     (config,) = destinations_of([entry])
     node, settings = resources.network_settings, config.to_chain_config()
-    results = await check_endpoints(resources, settings)
+    results = await _check_connection(resources, settings)
     if any(result.verdict is CheckStatus.STOPS for result in results):
         return results
     try:
@@ -72,6 +72,17 @@ async def _check_chain(
         result = CheckResult.from_error(error, CheckStatus.FAILS)
         results.append(replace(result, seen=result.seen.removeprefix(f"Chain {config.chain_id}: ")))
     return results
+
+
+async def _check_connection(resources: NodeResources, config: ConnectionConfig) -> list[CheckResult]:
+    results = await check_endpoints(resources, config)
+    if any(result.verdict is CheckStatus.STOPS for result in results):
+        return results
+    try:
+        found = await endpoint_needs(resources).probe_other_chain(config)
+    except HourglassError as error:
+        return [*results, CheckResult.from_error(error, CheckStatus.UNKNOWN)]
+    return results + [warns(shortfall.seen, shortfall.reason, shortfall.advice) for shortfall in found]
 
 
 async def check_remote_deliveries(

@@ -149,11 +149,12 @@ async def test_two_confirmations_need_more_than_a_full_node_of_base(
     assert [shortfall.reason for shortfall in found] == [Reason.STATE_UNAVAILABLE] * is_short
 
 
+@pytest.mark.parametrize(("depth", "age_s"), [(0, 36), (3, 60)])
 @on_virtual_time
-async def test_a_release_is_ready_only_once_its_chain_has_passed_the_probe() -> None:
+async def test_a_release_is_ready_only_once_its_chain_has_passed_the_probe(depth: int, age_s: int) -> None:
     base, changed, ready = replace(BASE, is_down=True), asyncio.Event(), ReleaseState(ReleaseStatus.READY)
     depths = StateDepths(client(FULL), 2, [8453])
-    depths.require(b"reads", [8453])
+    depths.require(b"reads", {8453: depth})
     assert depths.reported(b"reads", ready).status is ReleaseStatus.INSTALLING
 
     async def after_probe() -> ReleaseState:
@@ -167,7 +168,7 @@ async def test_a_release_is_ready_only_once_its_chain_has_passed_the_probe() -> 
         assert (await after_probe()).detail.endswith(Reason.CHAIN_UNREACHABLE.code)
         base.is_down = False
         assert await after_probe() == ReleaseState(
-            ReleaseStatus.MISSING_ENDPOINT, "chain 8453 with 36 s of state"
+            ReleaseStatus.MISSING_ENDPOINT, f"chain 8453 with {age_s} s of state"
         )
         base.states = 1_000
         assert await after_probe() == ready
