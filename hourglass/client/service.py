@@ -223,8 +223,9 @@ class ServiceMethods(ABC):
                 day after the phase's timeout.
             stale_after: The age at which reads of the stored price revert. By default, they never do.
             allow_non_positive: Accept zero and negative values.
-            min_stake: For a stream, the least total stake of an operator table that the feed accepts. Defaults to half
-                of the current stake, so a call after a change of stake deploys another feed.
+            min_stake: For a stream, the least total stake of an operator table that the feed accepts. Defaults to the
+                phase's `required_stake`. Without one, it is half of the current stake, so a call after a change of
+                stake deploys another feed.
             connect: Make the feed the phase's consumer in the latest version, in place of its current consumer on that
                 chain. Only the creator can do this. The next registration follows `deliver_to` again.
             chain: The ID of a destination chain in the network file. Defaults to the state machine's chain.

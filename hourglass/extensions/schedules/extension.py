@@ -18,6 +18,7 @@ from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.extensions.schedules.metrics import schedule_metric_families
 from hourglass.extensions.schedules.sponsorship import classify_start_sponsor
+from hourglass.extensions.schedules.table_needs import ScheduleNeeds
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 
@@ -47,6 +48,8 @@ class SchedulesExtension(Extension):
             if renewals is None or self._starts is None
             else (_build_renewal_job(core, renewals, self._starts),)
         )
+        if (starts := self._starts) is not None:
+            core.outlook.sources.append(ScheduleNeeds(core.source, lambda: starts.overview).list_needs)
 
     def jobs(self) -> Sequence[Job]:
         """Return the payment job, the start job and the renewal job."""

@@ -229,9 +229,10 @@ async def test_a_plan_needs_consent_and_shows_its_amounts_and_immutable_choices(
             "max_table_age 10d",
             "delay 1h",
         ),
-        *("min_stake 50 (", "min_stake 10 (", f"proposer {author.account.address}"),
+        f"proposer {author.account.address}",
     ):
         assert text in shown
+    assert shown.count("min_stake 10 (") == 4, "each chain's policy and feed take the phase's required stake"
 
 
 async def test_an_interrupted_run_resumes_and_pays_nothing_twice(author: Author) -> None:
@@ -609,6 +610,7 @@ async def test_a_successor_that_its_policy_would_reject_is_refused_before_the_ol
     author: Author,
 ) -> None:
     del author.project["funding"]
+    author.project["feeds"]["Price"]["min_stake"] = 50
     old = feeds_of(await author.publish())
     author.project["feeds"]["Price"] |= {"min_stake": 9, "replaces": list(old.values())}
     assert "min_stake" in await author.refusal()
