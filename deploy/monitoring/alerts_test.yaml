@@ -262,6 +262,38 @@ tests:
               description: "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the aggregator's balance on that chain."
       - {eval_time: 20m, alertname: HourglassFeedStands, exp_alerts: []}
 
+  - name: a gas deposit stops paying for a feed
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_feeds_unpaid{instance="a", chain="8453", creator="0xc0"}
+        values: "0x4 1x10 0x10"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: HourglassFeedUnpaid, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HourglassFeedUnpaid
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, chain: "8453", creator: "0xc0"}
+            exp_annotations:
+              summary: "The gas deposit of 0xc0 does not pay for the updates of 1 feeds on chain 8453."
+              description: "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, or gas costs more than its cap. Only the creator can change that."
+      - {eval_time: 25m, alertname: HourglassFeedUnpaid, exp_alerts: []}
+
+  - name: a gas deposit runs low and is topped up
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_gas_deposit_limit_ratio{instance="a", chain="8453", creator="0xc0"}
+        values: "2x4 0.9x10 4x10"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: HourglassGasDepositLow, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HourglassGasDepositLow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, chain: "8453", creator: "0xc0"}
+            exp_annotations:
+              summary: "The gas deposit of 0xc0 on chain 8453 holds less than its daily limit."
+              description: "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`."
+      - {eval_time: 25m, alertname: HourglassGasDepositLow, exp_alerts: []}
+
   - name: a value beyond its bounds halts a feed
     interval: 1m
     input_series:

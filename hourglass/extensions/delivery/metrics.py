@@ -10,6 +10,7 @@ from aggregator.metrics import COUNTER, GAUGE, define_metric
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.extensions.delivery.jobs.reports import ReportWork
 from hourglass.extensions.delivery.jobs.stream_feeds import STATES, StreamFeedWork
+from hourglass.monitoring.metrics import bounded_label
 
 DELIVERIES = define_metric(
     "deliveries",
@@ -39,7 +40,22 @@ REMOTE_WAIT = define_metric(
 FEEDS = define_metric(
     "feeds", GAUGE, "Number of feeds that running streams update, by chain and state.", "chain", "state"
 )
-METRICS = (DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS)
+UNPAID_FEEDS = define_metric(
+    "feeds_unpaid",
+    GAUGE,
+    "Number of feeds that are not updated because of their gas deposit's balance or limits.",
+    "chain",
+    "creator",
+)
+GAS_DEPOSIT_DAYS = define_metric(
+    "gas_deposit_limit_ratio",
+    GAUGE,
+    "Balance of a gas deposit that pays for a running feed, divided by its daily limit.",
+    "chain",
+    "creator",
+)
+METRICS = (DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS, UNPAID_FEEDS, GAS_DEPOSIT_DAYS)
+MAX_CREATOR_LABELS = 100
 
 
 def delivery_metric_families(work: DeliveryWork | None) -> Iterator[Family]:
@@ -77,3 +93,21 @@ def feed_metric_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
     yield FEEDS.with_samples(
         {(chain, state): found[state] for chain, found in counted.items() for state in STATES}
     )
+    yield from _gas_deposit_families(works)
+
+
+def _gas_deposit_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
+    unpaid: Counter[tuple[str, ...]] = Counter()
+    days: dict[tuple[str, ...], float] = {}
+    creators = set[str]()
+    for work in works:
+        for tracked in work.running_feeds():
+            if (account := tracked.offer.account) is None:
+                continue
+            creator = bounded_label(str(tracked.value.creator), creators, MAX_CREATOR_LABELS)
+            labels = str(work.chain.chain_id), creator
+            unpaid[labels] += tracked.is_unpaid
+            if account.per_day:
+                days[labels] = min(account.balance / account.per_day, days.get(labels, float("inf")))
+    yield UNPAID_FEEDS.with_samples(unpaid)
+    yield GAS_DEPOSIT_DAYS.with_samples(days)

@@ -321,6 +321,24 @@ RULES = (
         "aggregator's balance on that chain.",
     ),
     Rule(
+        "HourglassFeedUnpaid",
+        MetricSeries("hourglass_aggregator_feeds_unpaid") > 0,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "The gas deposit of {{ $labels.creator }} does not pay for the updates of {{ $value }} feeds on chain "
+        "{{ $labels.chain }}.",
+        "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, or gas costs more "
+        "than its cap. Only the creator can change that.",
+    ),
+    Rule(
+        "HourglassGasDepositLow",
+        MetricSeries("hourglass_aggregator_gas_deposit_limit_ratio") < 1,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} holds less than its daily limit.",
+        "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`.",
+    ),
+    Rule(
         "HourglassFeedHalted",
         MetricSeries("hourglass_aggregator_feeds", {"state": "halted"}) > 0,
         MINUTE_S,

@@ -62,6 +62,8 @@ class Offer:
     """The start of the sponsor's current interval."""
     has_second_call: bool = False
     """True if the deposit pays this relayer despite `wait_s`, because another relayer opened the interval."""
+    account: GasAccount | None = None
+    """The sponsor's deposit, if it is meant to pay this relayer for this contract."""
 
     def fitting_gas(self, limit: int) -> int:
         """Lower a call's gas limit to what this offer pays for, if it pays at all."""
@@ -121,16 +123,18 @@ class Reimbursements:
         if not settings.max_gas:
             return Offer(f"No gas deposit on chain {self.chain.chain_id} covers {target}.")
         account, quote = await deposits.account(sponsor), await self.chain.fees()
+        own = account if not account.relayers or self.relayer in account.relayers else None
         is_shared = is_feed and len(account.relayers) > 1 and self.relayer in account.relayers
         share = await deposits.feed_share(sponsor, target, self.relayer) if is_shared else None
         if share is not None:
             if account.available and not share.available:
-                return Offer("This relayer has spent its half of the gas deposit's daily limit.")
+                return Offer("This relayer has spent its half of the gas deposit's daily limit.", account=own)
             account = replace(account, available=share.available)
         return replace(
             evaluate_terms(account, settings, self.relayer, quote, deposits.block.timestamp),
             deposits=deposits.address,
             paid_at=settings.paid_at,
+            account=own,
             has_second_call=share is not None and share.has_second_call,
         )
 

@@ -249,6 +249,11 @@ class TrackedFeed:
         return [tree.keys.names[tree.keys.positions[id]] for id in ids if id in tree.keys.positions]
 
     @property
+    def is_unpaid(self) -> bool:
+        """True if the creator has a gas deposit for this feed, but its balance or limits keep an update out."""
+        return self.offer.account is not None and self.progress.error.startswith(Reason.FEED_UNPAID.summary)
+
+    @property
     def state(self) -> str:
         """The feed's state for status reports and metrics: one of `STATES`."""
         if self.progress.state is WorkState.DECLINED:
@@ -512,14 +517,18 @@ class StreamFeedWork(Work[TrackedFeed]):
             return error
         return f"{verdict.detail} {verdict.advice or verdict.reason.advice}"
 
-    def count_by_state(self) -> Counter[str]:
-        """Count the feeds of running streams by state."""
-        running = (
+    def running_feeds(self) -> list[TrackedFeed]:
+        """Return the feeds whose streams have recent values."""
+        return [
             tracked
             for tracked in self.feeds.values()
-            if self.now <= tracked.certified_at + tracked.value.interval_s + MAX_VALUE_AGE_S
-        )
-        return Counter(tracked.state for tracked in running if tracked.consumer is not None)
+            if tracked.consumer is not None
+            and self.now <= tracked.certified_at + tracked.value.interval_s + MAX_VALUE_AGE_S
+        ]
+
+    def count_by_state(self) -> Counter[str]:
+        """Count the feeds of running streams by state."""
+        return Counter(tracked.state for tracked in self.running_feeds())
 
 
 def _chosen_proof(value: ProvenStreamValue) -> StreamProof:
