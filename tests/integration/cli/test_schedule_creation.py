@@ -135,6 +135,11 @@ async def test_a_monitors_default_daily_limit_admits_a_busy_day(
         assert await starts_per_day("--deposit", "1") == 60, "24 idle starts, 24 alarms and a quarter more"
         assert await starts_per_day("--deposit", "0.5") == 60, "a top-up needs no new limit"
         assert await starts_per_day("--deposit", "1", "--per-day", "0.2") == 2
+        assert await starts_per_day("--deposit", "1", "--per-day", "0.05") == 0
+        *_, roomy, blocked = await user.ask("schedule", "list")
+        for row in (roomy, blocked):
+            notes = (await user.run("schedule", "deposit", row["schedule"], "1")).stderr
+            assert ("--per-day" in notes) == (row is blocked)
 
 
 async def test_consumers_refuse_another_account_s_schedule_until_the_creator_trusts_it(

@@ -27,6 +27,7 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
+from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
@@ -63,7 +64,7 @@ from hourglass.testing.memory_settings import aggregator_settings
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
@@ -670,3 +671,18 @@ async def test_a_watchers_schedule_restarts_it_once_after_its_table_is_disabled(
             new.initiator, new.execution_id, world.account(ALICE).address
         )
         assert again.detail == "NoNewerTable()"
+
+
+async def test_an_earlier_schedule_cannot_restart_a_watcher_and_the_remedy_is_named(tmp_path: Path) -> None:
+    async with two_chains(tmp_path) as world:
+        code = Build("Schedules", "2766dd98").contract.encode_creation_code(str(world.source.machine))
+        await deploy_if_missing(world.home, TransactionSender(world.home, world.account(ALICE)), code)
+        world.network["chain"]["schedules"] = str(compute_create2_address(code))
+        (row,), _ = await world.run(ALICE, "schedule create ticker --every 7d --deposit 1")
+        started, _ = await world.run(ALICE, f"schedule run-now {row['schedule']}")
+        rejection = await world.renewals.prepare_restart(
+            Address.parse(row["schedule"]),
+            bytes.fromhex(started["execution"][2:]),
+            world.account(ALICE).address,
+        )
+        assert f"hourglass workflow cancel {started['execution']}" in rejection.detail
