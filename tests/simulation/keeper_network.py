@@ -99,6 +99,8 @@ class Run:
     rogue: Account
     """An aggregator's account that no node uses."""
     confirmations: int
+    is_committed: bool = False
+    signers: list[tuple[MemoryJournal, OperatorKeys]] = field(default_factory=list)
     bus: Any = None
     """The honest aggregator's connection."""
     alerts: dict[str, float] = field(default_factory=dict)
@@ -174,11 +176,25 @@ class Run:
         self.network._follow(node)
 
     def start_agent(self, keys: OperatorKeys, served: Workflow, round_trip_s: float) -> None:
+        journal = MemoryJournal(last_heartbeat=self.network.ledger.head.timestamp)
+        self.signers.append((journal, keys))
+        self.network.agents.append(self._run_agent(Signer(journal, keys), served, round_trip_s))
+
+    async def reboot(self, operator: int, down_s: float, keeps_disk: bool) -> None:
+        await self.network.agents[operator].stop()
+        await asyncio.sleep(down_s)
+        if not keeps_disk:
+            self.signers[operator] = MemoryJournal(), self.signers[operator][1]
+        signer = Signer(*self.signers[operator])
+        self.network.agents[operator] = self._run_agent(signer, self.workflow, ROUND_TRIPS_S[operator])
+
+    def _run_agent(self, signer: Signer, served: Workflow, round_trip_s: float) -> DistantNode:
         network = self.network
-        chain, signer = network._endpoint(), Signer(MemoryJournal(), keys)
-        signer.record_heartbeat(network.ledger.head.timestamp)
+        chain = network._endpoint()
         settings = memory_chain_settings(chain.chain_id, chain.state_machine)
-        config = agent_settings(settings | {"confirmations": self.confirmations}, keys.bls)
+        config = agent_settings(
+            settings | {"confirmations": self.confirmations}, [SET], committed_to_judge=self.is_committed
+        )
         performer = DirectPerformer({definition_hash(served.compile()): served})
         connections = Connections(
             chain,
@@ -187,7 +203,7 @@ class Run:
             Handlers(performer, config.handler_timeout_s),
             initiators=MemoryInitiators(chain),
         )
-        network.agents.append(DistantNode(chain, asyncio.create_task(agent_node.run(config, connections))))
+        return DistantNode(chain, asyncio.create_task(agent_node.run(config, connections)))
 
     async def first_alarm(self) -> TickCertificate:
         await asyncio.sleep(ALARM_S - now())
@@ -219,6 +235,8 @@ def simulate(
     stakes: Sequence[int] = (20,) * 5,
     lists_rogue: bool = False,
     confirmations: int = 0,
+    is_committed: bool = False,
+    lags: Sequence[int] = (),
 ) -> Run:
     """Run the last operator's workflow, and `script` beside it. Without a schedule, one execution starts."""
     workflows = [served] * len(stakes) if isinstance(served, Workflow) else served
@@ -232,10 +250,12 @@ def simulate(
         ledger.publish_table(SET, operator_table_rows(SET, stakes, keys))
         _deploy(ledger, workflows[-1], admin)
         network = DistantNetwork(ledger, Distances(), admin, honest, ledger.head.timestamp - now(), {})
-        run = Run(network, workflows[-1], rogue, confirmations)
+        run = Run(network, workflows[-1], rogue, confirmations, is_committed)
         run.start_aggregator()
         for own, code, round_trip_s in zip(keys, workflows, ROUND_TRIPS_S, strict=True):
             run.start_agent(own, code, round_trip_s)
+        for agent, lag in zip(network.agents, lags, strict=False):
+            agent.chain.lag = lag
         mining = asyncio.create_task(network.mine())
         try:
             await asyncio.gather(asyncio.sleep(seconds), *([script(run)] if script else []))
