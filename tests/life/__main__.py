@@ -1,0 +1,68 @@
+"""Run seeded lives, and print each template's work and alerts. Exits with 1 if the oracle finds a fault.
+
+PYTHONPATH=tests python -m life [TEMPLATE ...] [--seed 0] [--seeds 1] [--days 90] [--trace]
+"""
+
+import argparse
+import gc
+import sys
+import time
+from collections import Counter
+from concurrent.futures import ProcessPoolExecutor, as_completed
+
+from hourglass.cli.common.signals import GC_THRESHOLDS
+from life.events import run_life
+from life.services import SERVICES
+
+COLUMNS = ("lives", "due", "on time", "held up", "late", "missed", "unwanted", "unannounced", "false alerts")
+COLUMNS += ("top-ups", "simulated s", "CPU s")
+
+
+def write(line):
+    sys.stdout.write(line + "\n")
+    sys.stdout.flush()
+
+
+def run(template, seed, options):
+    gc.set_threshold(*GC_THRESHOLDS)
+    began = time.process_time()
+    verdict = run_life(template, seed, options.days, trace=write if options.trace else None)
+    verdict.counts.update({"lives": 1, "CPU s": round(time.process_time() - began)})
+    return template, seed, verdict
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m life", description=__doc__.splitlines()[0])
+    parser.add_argument("templates", nargs="*", help=f"any of {', '.join(SERVICES)}; by default all")
+    parser.add_argument("--seed", type=int, default=0, help="the first seed")
+    parser.add_argument("--seeds", type=int, default=1, help="the number of lives of each template")
+    parser.add_argument("--days", type=float, default=90)
+    parser.add_argument("--jobs", type=int, help="the number of processes; by default one per core")
+    parser.add_argument(
+        "--trace", action="store_true", help="print events, blocks, alerts and the nodes' logs"
+    )
+    options = parser.parse_args()
+    if unknown := set(options.templates) - SERVICES.keys():
+        parser.error(f"there is no template {min(unknown)}; choose from {', '.join(SERVICES)}")
+    totals, has_faults = {template: Counter() for template in options.templates or SERVICES}, False
+    with ProcessPoolExecutor(options.jobs) as pool:
+        seeds = range(options.seed, options.seed + options.seeds)
+        lives = [pool.submit(run, template, seed, options) for seed in seeds for template in totals]
+        for number, future in enumerate(as_completed(lives), 1):
+            template, seed, verdict = future.result()
+            totals[template].update(verdict.counts)
+            has_faults |= bool(verdict.faults)
+            counts = ", ".join(
+                f"{name} {verdict.counts[name]}" for name in COLUMNS[1:] if verdict.counts[name]
+            )
+            write(
+                "\n  ".join([f"[{number}/{len(lives)}] {template} --seed {seed}: {counts}", *verdict.faults])
+            )
+    write(f"\n| template | {' | '.join(COLUMNS)} |\n{'|---' * (len(COLUMNS) + 1)}|")
+    for template, counts in totals.items():
+        write(f"| {template} | {' | '.join(f'{counts[name]:,}' for name in COLUMNS)} |")
+    return int(has_faults)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,127 @@
+"""A chain with Ethereum's slots, and the pruned endpoints through which nodes read it."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from hourglass.bls.signatures import default_backend
+from hourglass.chain.port import ChainLog
+from hourglass.common.keccak import keccak
+from hourglass.devtools.bench.distant_network import DistantChain
+from hourglass.devtools.bench.long_chain import LongLedger
+from hourglass.devtools.simulator.cached_pairings import CachingBackend
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.testing.contract_answers import build_mock_contracts
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.workflow.abi_signatures import parse_event_signature
+from hourglass.workflow.identifiers import Address, ChainId, to_address
+from life.launch import BLOCK_S, OPERATOR_SET, STALENESS_S
+
+STATE_BLOCKS = 128
+"""The number of recent blocks whose state go-ethereum keeps by default."""
+ROUND_TRIP_S = 0.08
+
+
+def now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@dataclass(slots=True)
+class Endpoint(DistantChain):
+    contracts_at: Callable = dict
+
+    async def call_at_block(self, to, data, block):
+        default = await DistantChain.call_at_block(self, to, data, block)
+        contract = self._state_at(block).get(to)
+        return default if contract is None else contract.call(data)
+
+    async def balance_at(self, account, block):
+        default = await DistantChain.balance_at(self, account, block)
+        contract = self._state_at(block).get(account)
+        return default if contract is None else contract.balance
+
+    async def schedule_start_block(self, account, block):
+        found = await DistantChain.schedule_start_block(self, account, block)
+        self._state_at(block)
+        return found
+
+    def _state_at(self, block):
+        if block.number <= self.ledger.head.number - STATE_BLOCKS:
+            raise ChainError(Reason.STATE_UNAVAILABLE, f"The endpoint has pruned block {block.number}.")
+        return self.contracts_at(block)
+
+
+class Chain:
+    """Logs and tables wait for the next block, as transactions do."""
+
+    def __init__(self, admin, aggregators, first_table, table_age_s):
+        home = StateMachineSettings(
+            ChainId(31_337), Address(b"\xaa" * 20), OPERATOR_SET.avs, admin, CachingBackend(default_backend())
+        )
+        self.ledger = LongLedger(home, tuple(aggregators), auto_mine=False)
+        self.ledger.publish_table(OPERATOR_SET, first_table, STALENESS_S, BLOCK_S)
+        self.ledger.skip_empty_blocks(table_age_s // BLOCK_S, BLOCK_S)
+        self.epoch = self.ledger.head.timestamp
+        self.next_table = None
+        self.describe_contracts = lambda _block: {}
+        self.missed_slots, self.orphaned_slots = set(), set()
+        self._logs, self._contracts = [], {}
+
+    @property
+    def state(self):
+        return self.ledger.latest_block.state
+
+    @property
+    def table(self):
+        return self.state.tables[OPERATOR_SET][-1]
+
+    @property
+    def next_slot(self) -> int:
+        return (int(now()) // BLOCK_S + 1) * BLOCK_S
+
+    def time_of(self, block) -> int:
+        return block.header.timestamp - self.epoch
+
+    def connect(self) -> Endpoint:
+        return Endpoint(
+            self.ledger, latency_s=ROUND_TRIP_S, epoch=self.epoch, contracts_at=self._contracts_at
+        )
+
+    def emit(self, emitter, signature, *arguments, is_orphaned=False):
+        """Put an event into the next block that stays on the chain, or into the next one that is orphaned."""
+        topics, data = parse_event_signature(signature).encode_log(arguments)
+        self._logs.append((is_orphaned, (to_address(emitter), tuple(topics), data)))
+
+    def set_models(self, changed):
+        self.change_state(models={**self.state.models, **changed})
+
+    def change_state(self, **changes):
+        self._amend_head(state=replace(self.state, **changes))
+
+    def mine(self, slot: int):
+        ledger, is_orphaned = self.ledger, slot in self.orphaned_slots
+        if self.time_of(ledger.latest_block) in self.orphaned_slots:
+            ledger.reorg(1, keep_transactions=True, grow=-1)
+        after_s = self.epoch + slot - ledger.head.timestamp
+        if self.next_table and not is_orphaned:
+            ledger.publish_table(OPERATOR_SET, self.next_table, STALENESS_S, after_s)
+            self.next_table = None
+        else:
+            ledger.mine(after_s)
+        logs = [
+            ChainLog(ledger.head.number, *log, keccak(ledger.head.hash + bytes([index])))
+            for index, (for_orphan, log) in enumerate(self._logs)
+            if for_orphan == is_orphaned
+        ]
+        self._logs = [entry for entry in self._logs if entry[0] != is_orphaned]
+        self._amend_head(logs=(*ledger.latest_block.logs, *logs))
+
+    def _amend_head(self, **changes):
+        self.ledger._blocks[-1] = replace(self.ledger.latest_block, **changes)
+
+    def _contracts_at(self, header):
+        if header.hash not in self._contracts:
+            block = self.ledger.get_block(header.number)
+            self._contracts[header.hash] = build_mock_contracts(self.describe_contracts(block))
+        return self._contracts[header.hash]

@@ -1,0 +1,195 @@
+"""The ordinary events of a life. The seed orders them, and none is written for a template or for a known fault."""
+
+from random import Random
+
+from life.chain import now
+from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, WEEK
+from life.services import PriceService
+from life.world import LAUNCHED_S, run_world
+
+TABLE_DELAYS_S = (0, 0, 0, 0, 10 * MINUTE, 25 * HOUR, 25 * HOUR, WEEK)
+"""How late a weekly table can be. The last one is missed."""
+MEAN_GAP_S = 60 * HOUR
+
+
+async def lasting(world, random, shortest_s, longest_s):
+    """Let an event last. Work arrives during half of the events."""
+    end = now() + random.uniform(shortest_s, longest_s)
+    if random.random() < 0.5:
+        await world.until(random.uniform(now(), end))
+        world.service.demand(random)
+    await world.until(end)
+
+
+async def reboot(world, machine, down_s):
+    await machine.stop()
+    await world.sleep(down_s)
+    machine.start()
+
+
+async def operator_reboots(world, random):
+    await reboot(world, random.choice(world.operators), random.choice((30, 90, 5 * MINUTE)))
+
+
+async def nodes_are_upgraded(world, random):
+    for machine in random.sample(world.machines, len(world.machines)):
+        await reboot(world, machine, random.choice((20, 90)))
+        await world.sleep(random.uniform(3 * MINUTE, 2 * HOUR))
+
+
+async def machines_fail(world, random):
+    machines = random.sample(world.machines, random.choice((1, 1, 2, len(world.machines))))
+    for machine in machines:
+        await machine.stop()
+    await lasting(world, random, 5 * MINUTE, 6 * HOUR if len(machines) == 1 else 30 * MINUTE)
+    for machine in machines:
+        machine.start()
+
+
+async def bus_fails(world, random):
+    world.hub.up = False
+    await lasting(world, random, MINUTE, 30 * MINUTE)
+    if random.random() < 0.3:
+        world.hub.wipe()
+    world.hub.up = True
+
+
+async def rpc_provider_fails(world, random):
+    customers = random.sample(world.machines, random.choice((1, 3, len(world.machines))))
+    for machine in customers:
+        machine.endpoint.is_down = True
+    await lasting(world, random, MINUTE, 30 * MINUTE)
+    for machine in customers:
+        machine.endpoint.is_down = False
+
+
+async def endpoints_lag(world, random):
+    customers = random.sample(world.machines, 2)
+    for _ in range(random.choice((1, 2))):
+        # An endpoint falls behind by missing a block, so its head never moves back.
+        await world.until(world.chain.next_slot + 1e-6)
+        for machine in customers:
+            machine.endpoint.lag += 1
+    world.service.demand(random)
+    await lasting(world, random, HOUR, 2 * DAY)
+    for machine in customers:
+        machine.endpoint.lag = 0
+
+
+async def block_is_orphaned(world, random):
+    if random.random() < 0.5:
+        world.service.feign_demand()
+    else:
+        world.service.demand(random)
+        await world.sleep(random.uniform(0, 2 * MINUTE))
+    world.chain.orphaned_slots.add(world.chain.next_slot)
+    await world.sleep(MINUTE)
+
+
+async def slots_are_missed(world, random):
+    world.chain.missed_slots |= {
+        world.chain.next_slot + BLOCK_S * slot for slot in random.sample(range(8), 2)
+    }
+    world.service.demand(random)
+    for _ in range(3):
+        await world.sleep(3 * BLOCK_S)
+
+
+async def gas_spikes(world, random):
+    usual, world.chain.ledger.base_fee_wei = (
+        world.chain.ledger.base_fee_wei,
+        random.choice((10, 50, 200)) * GWEI,
+    )
+    await lasting(world, random, 20 * MINUTE, 6 * HOUR)
+    world.chain.ledger.base_fee_wei = usual
+
+
+async def operators_leave(world, random):
+    leaving = random.sample(world.operators, random.choice((1, 2, 2)))
+    for operator in leaving:
+        operator.is_retired = True
+    world.publish_table()
+    await world.sleep(BLOCK_S)
+    for operator in leaving:
+        await operator.stop()
+    await lasting(world, random, HOUR, 3 * DAY)
+    for operator in leaving:
+        operator.is_retired = False
+        operator.start()
+    await world.sleep(10 * MINUTE)
+    world.publish_table()
+
+
+async def day_is_busy(world, random):
+    start = now()
+    for offset_s in sorted(random.uniform(0, DAY) for _ in range(world.service.busy_day)):
+        await world.until(start + offset_s)
+        world.service.demand(random)
+
+
+async def release_is_published(world, random):
+    await world.author.publish()
+
+
+async def source_is_slow(world, random):
+    world.service.source_delays_s = {random.choice(world.service.code.SOURCES): random.choice((1, 4, 60))}
+    await lasting(world, random, 10 * MINUTE, 6 * HOUR)
+    world.service.source_delays_s = {}
+
+
+async def sources_fail(world, random):
+    world.service.source_delays_s = dict.fromkeys(
+        random.sample(world.service.code.SOURCES, random.choice((1, 2)))
+    )
+    await lasting(world, random, MINUTE, 30 * MINUTE)
+    world.service.source_delays_s = {}
+
+
+EVENTS = (
+    *[operator_reboots] * 3,
+    nodes_are_upgraded,
+    machines_fail,
+    bus_fails,
+    rpc_provider_fails,
+    endpoints_lag,
+    block_is_orphaned,
+    slots_are_missed,
+    gas_spikes,
+    operators_leave,
+    day_is_busy,
+    release_is_published,
+)
+SOURCE_EVENTS = (source_is_slow, sources_fail)
+
+
+async def transport_tables(world, random, table_age_s):
+    due = -table_age_s
+    while True:
+        due += WEEK
+        delay_s = random.choice(TABLE_DELAYS_S)
+        await world.until(due + delay_s)
+        world.log(f"event: a weekly table, {delay_s / HOUR:.1f} h late")
+        world.publish_table()
+        due += delay_s // WEEK * WEEK
+
+
+async def run_events(world, random, mean_gap_s):
+    """Run every kind of event once, in random order, and then again. Work arrives between half of them."""
+    kinds = EVENTS + SOURCE_EVENTS * isinstance(world.service, PriceService)
+    await world.until(LAUNCHED_S)
+    while True:
+        for event in random.sample(kinds, len(kinds)):
+            await lasting(world, random, 10 * MINUTE, 2 * mean_gap_s)
+            world.log(f"event: {event.__name__}")
+            await event(world, Random(random.random()))
+
+
+def run_life(template, seed, days, mean_gap_s=MEAN_GAP_S, trace=None):
+    random = Random(f"{template} {seed}")
+    table_age_s = random.randrange(2 * HOUR, WEEK - HOUR, BLOCK_S)
+
+    async def script(world):
+        world.spawn(transport_tables(world, Random(random.random()), table_age_s))
+        await run_events(world, random, mean_gap_s)
+
+    return run_world(template, script, int(days * DAY), seed, table_age_s, trace)

@@ -1,0 +1,157 @@
+"""Judges a life by its effects. It knows what really happened, and nothing about the nodes' state.
+
+1. Work that is due is done once, within the service's stated time.
+2. While an obstacle makes that impossible, an alert names it: beforehand, if it can be foreseen.
+3. Once the obstacle ends, the work is done within RESUME_S more.
+4. Every alert has a cause.
+"""
+
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+from math import inf
+
+from life.launch import DAY, HOUR, MINUTE
+
+RESUME_S = 5 * MINUTE
+NOTICE_S = 15 * MINUTE
+"""The time within which an alert must name an obstacle that holds up work."""
+FOREWARNING_S = 12 * HOUR
+LINGER_FACTOR = 3
+"""An alert may outlast its cause by RESUME_S and this many stated times, because it looks back over several ticks."""
+
+
+@dataclass(frozen=True)
+class Cause:
+    """Something that is wrong. The patterns match an alert's name, followed by its reason code."""
+
+    name: str
+    named_by: str
+    symptoms: str = "$"
+    is_obstacle: bool = False
+    is_foreseeable: bool = False
+
+
+ABSENCE = "StreamOperatorAbsent|AgentMissesTicks|OperatorSilent|ThresholdAtRisk|PhaseAtRisk"
+STALL = f"StreamStalled|StreamNotStarted|{ABSENCE}"
+NODE_DOWN = Cause("a node is down", "NodeDown", ABSENCE)
+ENDPOINT_DOWN = Cause(
+    "an endpoint is down",
+    "NodeNotReady chain_unreachable",
+    f"ChainLags|FeedStands|ScheduleStands chain_unreachable|{STALL}",
+)
+BUS_DOWN = Cause("the bus is down", "NodeNotReady bus_unreachable", f"BusLags|{STALL}", is_obstacle=True)
+NO_QUORUM = Cause(
+    "too few nodes are online", f"{NODE_DOWN.named_by}|{ENDPOINT_DOWN.named_by}", STALL, is_obstacle=True
+)
+OPERATORS_LEFT = Cause("operators have left", "StreamOperatorAbsent", STALL, is_obstacle=True)
+NOT_IN_TABLE = Cause("a new operator waits for its table", "NodeNotReady not_a_member")
+TABLE_LATE = Cause("the weekly table is overdue", "TableOverdue|TableGoingStale")
+TABLE_TOO_OLD = Cause(
+    "the latest table would expire during a new phase",
+    TABLE_LATE.named_by,
+    "(ScheduleStands|TableRejected) table_stale",
+    is_obstacle=True,
+    is_foreseeable=True,
+)
+DEPOSIT_LOW = Cause("a deposit is low", "ScheduleRunsDry|GasDepositLow")
+GAS_UNPAID = Cause("gas costs more than the author has agreed to pay", "FeedUnpaid", is_obstacle=True)
+SOURCES_DOWN = Cause(
+    "most price sources are down",
+    "StreamOperatorAbsent handler_failed|AgentMissesTicks|StreamIdle",
+    STALL,
+    is_obstacle=True,
+)
+
+
+@dataclass
+class Period:
+    cause: Cause
+    start: float
+    end: float = inf
+
+
+@dataclass
+class Work:
+    what: str
+    due_at: float
+    done_at: float = inf
+
+
+@dataclass(frozen=True)
+class Firing:
+    """An alert that was firing at one evaluation."""
+
+    at: float
+    node: str
+    text: str
+    labels: dict
+
+
+@dataclass
+class Verdict:
+    counts: Counter = field(default_factory=Counter)
+    faults: list = field(default_factory=list)
+
+    def add_fault(self, kind, time, text):
+        self.counts[kind] += 1
+        self.faults.append(f"{format_time(time)} {kind}: {text}")
+
+
+def format_time(time: float) -> str:
+    time = int(time)
+    return f"day {time // DAY:2} {time % DAY // HOUR:02}:{time % HOUR // MINUTE:02}:{time % MINUTE:02}"
+
+
+def deadline_of(work: Work, within_s: int, periods) -> float:
+    """Return the time by which the work must be done. `periods` is ordered by start."""
+    deadline = work.due_at + within_s
+    for period in periods:
+        if period.cause.is_obstacle and period.start <= deadline:
+            deadline = max(deadline, period.end + RESUME_S + within_s)
+    return deadline
+
+
+def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
+    verdict = Verdict()
+    for work in works:
+        deadline = deadline_of(work, within_s, periods)
+        if work.done_at == inf and deadline > end:
+            continue
+        verdict.counts["due"] += 1
+        if work.done_at <= deadline:
+            verdict.counts["on time" if work.done_at <= work.due_at + within_s else "held up"] += 1
+        elif work.done_at == inf:
+            verdict.add_fault("missed", work.due_at, work.what)
+        else:
+            verdict.add_fault("late", work.due_at, f"{work.what}, done on {format_time(work.done_at)}")
+    for time, what in unwanted:
+        verdict.add_fault("unwanted", time, what)
+    for period in periods:
+        if period.cause.is_obstacle and not _is_announced(period, works, within_s, firings, end):
+            verdict.add_fault("unannounced", period.start, period.cause.name)
+    latest = {}
+    for firing in firings:
+        if not any(_explains(period, firing, LINGER_FACTOR * within_s + RESUME_S) for period in periods):
+            if firing.at > latest.get(firing.text, -inf) + DAY:
+                verdict.add_fault("false alerts", firing.at, f"{firing.text} on {firing.node}")
+            latest[firing.text] = firing.at
+    verdict.faults.sort()
+    return verdict
+
+
+def _is_announced(period, works, within_s, firings, end) -> bool:
+    times = [firing.at for firing in firings if re.match(period.cause.named_by, firing.text)]
+    for work in works:
+        blocked_at = max(period.start, work.due_at + within_s)
+        if blocked_at + NOTICE_S < min(period.end, work.done_at, end):
+            if period.cause.is_foreseeable:
+                return any(period.start - 5 * DAY <= time <= blocked_at - FOREWARNING_S for time in times)
+            return any(period.start <= time <= blocked_at + NOTICE_S for time in times)
+    return True
+
+
+def _explains(period, firing, linger_s) -> bool:
+    cause = period.cause
+    is_current = period.start <= firing.at <= period.end + linger_s
+    return is_current and bool(re.match(f"{cause.named_by}|{cause.symptoms}", firing.text))

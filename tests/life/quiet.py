@@ -1,0 +1,115 @@
+"""Finds the stretches in which nothing can happen, so that a life can skip them.
+
+Nodes are not restarted, and all their clocks advance. They wake shortly before anything is due on the chain or in the
+life, and at least once in MAX_SKIP_S.
+"""
+
+from hourglass.testing.fakes.chain.schedule_state import TimedScheduleState
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import Tick
+from hourglass.workflow.schedules import Overlap
+from hourglass.workflow.series import tick_schedule_of
+from life.chain import now
+from life.launch import BLOCK_S, HOUR, MINUTE
+from life.oracle import NOTICE_S, RESUME_S, deadline_of
+
+WAKE_S = 2 * BLOCK_S
+"""The time that nodes get to catch up after a skip. Alerts are not evaluated meanwhile."""
+SETTLE_S = 3 * BLOCK_S
+"""The time for which nodes keep running after an event or a transaction."""
+MAX_SKIP_S = 24 * HOUR
+
+
+def skippable_s(world) -> int:
+    """Return the length of the quiet stretch that begins now, in whole slots."""
+    if now() < max(world.woke_at + WAKE_S, world.changed_at + SETTLE_S) or world.chain.ledger._pool:
+        return 0
+    is_blocked = any(cause.is_obstacle for cause in world.current)
+    calm_s, service = now() - world.changed_at, world.service
+    if not is_blocked and calm_s < 2 * RESUME_S and _is_busy(world):
+        return 0
+    moments = [now() + MAX_SKIP_S, *world.moments, *(time - world.chain.epoch for time in _due_times(world))]
+    moments += [deadline_of(work, service.within_s, world.periods) - MINUTE for work in service.outstanding]
+    if (is_blocked and calm_s < NOTICE_S) or service.outstanding or world.alerts.has_pending:
+        moments.append(now() + max(6 * MINUTE, 4 * calm_s if calm_s > NOTICE_S else 0))
+    next_moment = min(moment for moment in moments if moment > now() - SETTLE_S)
+    seconds = int(_align_with_slow_ticks(world, next_moment - WAKE_S) - now()) // BLOCK_S * BLOCK_S
+    return seconds if seconds > WAKE_S else 0
+
+
+def _align_with_slow_ticks(world, wake_at):
+    """Wake early in a long tick, because endpoints prune the block that it reads."""
+    epoch = world.chain.epoch
+    for _, _, ticks in _open_phases(world.chain.state):
+        if ticks is not None:
+            due = ticks.due_time(ticks.tick_at(epoch + wake_at)) - epoch
+            if now() < due < wake_at - NOTICE_S:
+                return due + MINUTE
+    return wake_at
+
+
+def _open_phases(state):
+    """Yield each open phase's state, and its ticks if it is a stream."""
+    for execution in state.executions.values():
+        if execution.status is ExecutionStatus.RUNNING:
+            for index in execution.open_phases:
+                phase, ticks = execution.phase(index), None
+                definition = state.workflows[execution.workflow_id].definition.phases[index]
+                if definition.is_stream:
+                    started_at = state.attempt_starts[execution.execution_id, index].at
+                    ticks = tick_schedule_of(definition.metadata, started_at, phase.started.deadline)
+                yield index, phase, ticks
+
+
+def _is_busy(world) -> bool:
+    time, is_awaiting_tick = world.chain.epoch + now(), False
+    for index, phase, ticks in _open_phases(world.chain.state):
+        if ticks is None:
+            if index or phase.started.deadline - time < 2 * HOUR:
+                return True
+        elif (
+            world.latest_value is None
+            or time - world.latest_value.time > ticks.interval_s + MINUTE
+            or time - ticks.started_at < MINUTE
+        ):
+            return True
+        else:
+            is_awaiting_tick = ticks.interval_s > RESUME_S
+    return bool(world.service.outstanding) and not is_awaiting_tick
+
+
+def _due_times(world):
+    """Yield the chain times at which a node has something to do."""
+    state, time = world.chain.state, world.chain.epoch + now()
+    phases = list(_open_phases(state))
+    yield world.chain.table.reference_timestamp + world.usable_table_age_s
+    for _, phase, ticks in phases:
+        yield phase.started.deadline
+        if ticks is not None:
+            yield from (ticks.due_time(ticks.tick_count - back) for back in range(2))
+            if world.service.outstanding and ticks.interval_s > RESUME_S:
+                yield from (ticks.due_time(ticks.tick_at(time) + ahead) for ahead in range(2))
+    for schedule in state.schedules.values():
+        kind = schedule.kind
+        if isinstance(kind, TimedScheduleState) and not world.service.is_thinned:
+            if kind.schedule.overlap is Overlap.START:
+                yield kind.next_at
+            elif not phases and now() - world.changed_at < 2 * RESUME_S:
+                yield time
+
+
+def count_skipped_ticks(world, seconds):
+    """Let the operators count the ticks that a running stream would have had, so that its author pays for them."""
+    time = world.chain.epoch + now()
+    running = {
+        phase.started.execution_id: ticks for _, phase, ticks in _open_phases(world.chain.state) if ticks
+    }
+    for node in filter(None, (operator.node for operator in world.operators)):
+        for slot, count in node.io._stream_counts.items():
+            ticks, latest = running.get(slot.execution_id), count.latest_tick
+            if ticks and time - ticks.due_time(latest) <= ticks.interval_s + MINUTE:
+                last = ticks.tick_at(time + seconds - MINUTE) - 1
+                if last > latest:
+                    count.add(Tick(last), count.before(Tick(latest + 1)) + last - latest)
+                if (own := node.io.missed_ticks._find(slot)) is not None:
+                    own.first_tick = ticks.tick_at(time + seconds + BLOCK_S)

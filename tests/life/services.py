@@ -1,0 +1,396 @@
+"""For each template: its user's contracts, what makes work due, and the effect that counts as done."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from math import inf
+
+import httpx
+
+from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.transactions.pricing import refunded_tip
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.stream_feed import prices_in
+from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
+from hourglass.testing.fakes.chain.fee_rules import quote_execution
+from hourglass.workflow import abi
+from hourglass.workflow.events import PhaseCompleted
+from life import oracle
+from life.chain import now
+from life.feed import UPDATE_GAS, Feed
+from life.launch import DAY, HOUR, MINUTE, load_template
+from life.oracle import Work
+
+ERC20_TRANSFER = "Transfer(address indexed,address indexed,uint256)"
+
+
+class Service:
+    template: tuple
+    within_s = 5 * MINUTE
+    """The stated time from work that is due to its effect."""
+    busy_day = 24
+    """The demands on a busy day."""
+    is_thinned = False
+    """True if the schedule's occurrences are too many to simulate them all."""
+    serve_http = None
+
+    def __init__(self, world):
+        self.world, self.chain = world, world.chain
+        self.project = load_template(*self.template)
+        self.code = self.project.module
+        self.works, self.unwanted = [], []
+        self.chain.describe_contracts = self.contracts_at
+
+    @property
+    def outstanding(self):
+        return [work for work in self.works if work.done_at == inf and work.due_at <= now()]
+
+    def demand(self, random):
+        """Do what the service's users or their adversaries do to make work due."""
+
+    def feign_demand(self):
+        """Do the same, but only in the next block, which will be orphaned."""
+
+    def contracts_at(self, block):
+        return {}
+
+    def on_block(self, block):
+        """Record the effects in a block that stays on the chain."""
+
+    def on_value(self, value):
+        """Record a stream value that an aggregator serves."""
+
+    def on_skip(self, start, end):
+        """Account for a skipped stretch."""
+
+    def causes(self):
+        return ()
+
+    def add_work(self, what, due_at):
+        self.works.append(Work(what, due_at))
+        self.world.wake_at(due_at)
+
+    def finish(self, work, time):
+        work.done_at = time
+        self.world.log(f"done after {time - work.due_at:.0f} s: {work.what}")
+
+
+class Blank(Service):
+    template, within_s, is_thinned = ("blank",), 3 * MINUTE, True
+
+    def __init__(self, world):
+        super().__init__(world)
+        self._occurrence = None
+
+    def on_block(self, block):
+        time = self.chain.time_of(block)
+        if any(isinstance(logged.event, PhaseCompleted) for logged in block.events):
+            for work in self.outstanding:
+                self.finish(work, time)
+        for schedule in block.state.schedules.values():
+            terms = schedule.kind.schedule
+            occurrence = (block.header.timestamp - terms.first_at) // terms.interval_s
+            if occurrence >= 0 and occurrence != self._occurrence and not self.outstanding:
+                self.add_work("a result", time)
+            self._occurrence = occurrence
+
+    def on_skip(self, start, end):
+        """Charge the schedule for the occurrences that a working service would have started."""
+        state = self.chain.state
+        fee = 0 if self.outstanding else quote_execution(state.fees, self.project.workflow.compile())
+        for address, schedule in state.schedules.items():
+            starts = max(0, int(end - start) // schedule.kind.schedule.interval_s - 1)
+            charged = replace(schedule, balance_wei=max(0, schedule.balance_wei - starts * fee))
+            self.chain.change_state(schedules={address: charged})
+
+
+class ConsumerService(Service):
+    """The effect is a call of a guarded consumer."""
+
+    takes_old_results = False
+
+    def __init__(self, world):
+        super().__init__(world)
+        (consumer,) = self.project.workflow.compile().consumers.values()
+        ((_, subscription, *_),) = self.project.contracts.values()
+        self.consumer, self.max_result_age_s = consumer.account, subscription[-1]
+        self.chain.ledger.code[self.consumer] = MemoryConsumer(self._check_result)
+        self._seen = 0
+
+    def _check_result(self, result, before):
+        revert = load_contract("GuardedFixedCall").encode_revert
+        if before and result.execution_number < before[-1].execution_number and not self.takes_old_results:
+            raise ConsumerReverted(revert("OldResult", before[-1].execution_number, result.execution_number))
+        if result.phase_started_at + self.max_result_age_s < self.chain.epoch + now():
+            raise ConsumerReverted(revert("ResultExpired", result.phase_started_at, self.max_result_age_s))
+
+    def describe(self, result) -> str:
+        """Name the work that a delivered result does."""
+        raise NotImplementedError
+
+    def pending_at(self, block):
+        time = self.chain.time_of(block)
+        return [work for work in self.works if work.due_at <= time < work.done_at]
+
+    def on_block(self, block):
+        results, time = block.state.processed_results.get(self.consumer, ()), self.chain.time_of(block)
+        for what in (self.describe(delivered.result) for delivered in results[self._seen :]):
+            if work := next((work for work in self.outstanding if work.what == what), None):
+                self.finish(work, time)
+            else:
+                self.unwanted.append((time, what))
+        self._seen = len(results)
+
+
+class Watcher(ConsumerService):
+    action: str
+
+    def __init__(self, world):
+        super().__init__(world)
+        self._feigned = set()
+
+    def demand(self, random):
+        self.add_work(self.action, self.chain.next_slot)
+
+    def feign_demand(self):
+        self._feigned.add(self.chain.next_slot)
+
+    def describe(self, result):
+        return self.action
+
+    def is_needed_at(self, block):
+        return bool(self.pending_at(block)) or self.chain.time_of(block) in self._feigned
+
+
+class Keeper(Watcher):
+    """Each demand is one batch, with the same `performData`. A batch is due once the one before it is done."""
+
+    template, action = ("keeper",), "an upkeep"
+    backlog = 0
+
+    def demand(self, random):
+        if self.works and self.works[-1].done_at == inf:
+            self.backlog += 1
+        else:
+            super().demand(random)
+
+    def finish(self, work, time):
+        super().finish(work, time)
+        if self.backlog:
+            self.backlog -= 1
+            self.add_work(self.action, time)
+
+    def describe(self, result):
+        is_needed, _ = abi.decode(["bool", "bytes"], result)
+        return self.action if is_needed else "a paid delivery without an upkeep"
+
+    def contracts_at(self, block):
+        return {self.code.TARGET: {"checkUpkeep(bytes)(bool,bytes)": (self.is_needed_at(block), b"batch")}}
+
+
+class Monitor(Watcher):
+    """The vault's owner repairs and resumes it at once. Some thieves return the funds in every second block."""
+
+    template, action, within_s, busy_day = ("security-monitor",), "a pause", 3 * MINUTE, 3
+    is_flapping = False
+
+    def demand(self, random):
+        if not self.works or self.works[-1].done_at < now() - 10 * MINUTE:
+            self.is_flapping = random.random() < 0.3
+            super().demand(random)
+
+    def contracts_at(self, block):
+        is_hidden = self.is_flapping and block.header.number % 2
+        balance = 0 if self.is_needed_at(block) and not is_hidden else 10**20
+        return {self.code.VAULT: {"paused()(bool)": False, "owed()(uint256)": 10**20, "balance": balance}}
+
+
+class Treasury(Watcher):
+    """One move is always ahead: when the checkpoint is too old, or sooner if another vault begins to earn more."""
+
+    template, action, within_s, busy_day = ("yield",), "a move", HOUR + 5 * MINUTE, 2
+
+    def __init__(self, world):
+        super().__init__(world)
+        self._checkpoints, self._better_since = [0], inf
+        self.add_work(self.action, self.code.MAX_PERIOD_S)
+
+    def demand(self, random):
+        work, self._better_since = self.works[-1], min(self._better_since, self.chain.next_slot)
+        work.due_at = min(
+            work.due_at, max(self._better_since, self._checkpoints[-1] + self.code.MIN_PERIOD_S)
+        )
+        self.world.wake_at(work.due_at)
+
+    def finish(self, work, time):
+        super().finish(work, time)
+        self._checkpoints.append(time)
+        self._better_since = inf
+        self.add_work(self.action, time + self.code.MAX_PERIOD_S)
+
+    def contracts_at(self, block):
+        code, time = self.code, self.chain.time_of(block)
+        checkpoint = self.chain.epoch + max((each for each in self._checkpoints if each <= time), default=0)
+        prices = [101, 105 if time >= self._better_since or time in self._feigned else 101]
+        views = {code.CHECKPOINT: (checkpoint, [100, 100]), code.SHARE_PRICES: prices, "main()(uint256)": 0}
+        return {code.TREASURY: views}
+
+
+class Governance(ConsumerService):
+    """Every fourth proposal is voted down."""
+
+    template, busy_day, takes_old_results = ("governance",), 2, True
+    proposals = 0
+
+    def demand(self, random):
+        self.propose(random.randrange(DAY, 5 * DAY))
+
+    def feign_demand(self):
+        self.propose(DAY, is_orphaned=True)
+
+    def propose(self, period_s, is_orphaned=False):
+        self.proposals += 1
+        end = self.chain.next_slot + period_s
+        arguments = self.proposals, self.chain.epoch + end, 0, b""
+        self.chain.emit(self.code.GOVERNOR, self.code.PROPOSED, *arguments, is_orphaned=is_orphaned)
+        self.world.wake_at(end)
+        if self.proposals % 4 and not is_orphaned:
+            self.add_work(f"proposal {self.proposals}", end)
+
+    def describe(self, result):
+        return f"proposal {int.from_bytes(result)}"
+
+    def contracts_at(self, block):
+        def votes(proposal, in_favour):
+            return 70 if in_favour == bool(proposal % 4) else 30
+
+        return {self.code.GOVERNOR: {self.code.VOTES: votes, self.code.PERIOD: DAY}}
+
+
+class FraudDesk(ConsumerService):
+    """Every third user of the mixer is innocent."""
+
+    template, busy_day, takes_old_results = ("fraud-desk",), 8, True
+    suspects = 0
+
+    def demand(self, random, is_orphaned=False):
+        self.suspects += 1
+        code, suspect, is_thief = self.code, f"0x7e{self.suspects:038x}", self.suspects % 3
+        sources = [f"0xa1{number:038x}" for number in range(3 if is_thief else 1)]
+        for transfer in (*((source, suspect, 100) for source in sources), (suspect, code.MIXER, 100)):
+            self.chain.emit(code.TOKEN, ERC20_TRANSFER, *transfer, is_orphaned=is_orphaned)
+        if is_thief and not is_orphaned:
+            self.add_work(f"freezing {suspect}", self.chain.next_slot)
+
+    def feign_demand(self):
+        self.demand(None, is_orphaned=True)
+
+    def describe(self, result):
+        return f"freezing 0x{result.hex()}"
+
+    def contracts_at(self, block):
+        return {self.code.TOKEN: {"balanceOf(address)(uint256)": 100, "isFrozen(address)(bool)": True}}
+
+
+class PriceService(Service):
+    """Work is due whenever readers would get a price that is wrong or too old."""
+
+    within_s = 2 * MINUTE
+    feed_name: str
+    max_age_s: int
+
+    def __init__(self, world):
+        super().__init__(world)
+        self.dollars, self.source_delays_s = 5_000, {}
+        _, source, limits, _, bounds, *_ = self.project.contracts[self.feed_name]
+        self.feed = Feed(getattr(self.code, "FEED", None), source[-1], 1, limits[-1], bounds[0])
+
+    async def serve_http(self, request):
+        delay_s = self.source_delays_s.get(request.url.host, 0.1)
+        if delay_s is None:
+            return httpx.Response(404)
+        await asyncio.sleep(delay_s)
+        return httpx.Response(200, json={"price": self.dollars})
+
+    def demand(self, random):
+        self.dollars = self.dollars * random.choice((98, 99, 101, 102)) // 100
+
+    def causes(self):
+        if list(self.source_delays_s.values()).count(None) > 1:
+            yield oracle.SOURCES_DOWN
+
+    def compare(self, price, signed_at, block):
+        time, wanted = self.chain.time_of(block), self.dollars * 10**self.code.DECIMALS
+        if abs(price - wanted) * 200 <= price and block.header.timestamp - signed_at <= self.max_age_s:
+            for work in self.outstanding:
+                self.finish(work, time)
+        elif not self.outstanding and block.state.executions:
+            self.works.append(Work("a current price", time))
+
+
+class PriceOracle(PriceService):
+    template, feed_name, max_age_s = ("price-oracle",), "Feed", HOUR
+
+    def __init__(self, world):
+        super().__init__(world)
+        self.chain.set_models({self.feed.address: self.feed})
+
+    @property
+    def _gas_price(self):
+        return self.chain.ledger.base_fee_wei + refunded_tip(self.chain.ledger.base_fee_wei)
+
+    def on_block(self, block):
+        feed = block.state.models[self.feed.address]
+        self.compare(feed.price, feed.time, block)
+
+    def on_skip(self, start, end):
+        """Charge the gas deposit for the heartbeats that a working feed would have had."""
+        deposit, cost = self.chain.state.models[GAS_DEPOSITS], UPDATE_GAS * self._gas_price
+        if self.outstanding or self._gas_price > deposit.max_gas_price:
+            return
+        for time in range(self.chain.epoch + int(start) + HOUR, self.chain.epoch + int(end) - HOUR, HOUR):
+            relayer = deposit.relayers[time // HOUR % 2]
+            deposit = deposit.after_paying(relayer, min(cost, deposit.available(time, relayer)), time)
+        self.chain.set_models({GAS_DEPOSITS: deposit})
+
+    def causes(self):
+        yield from super().causes()
+        if deposit := self.chain.state.models.get(GAS_DEPOSITS):
+            left = deposit.available(self.chain.ledger.head.timestamp)
+            is_limit_spent = left < deposit.balance and left < 4 * UPDATE_GAS * self._gas_price
+            if is_limit_spent or self._gas_price > deposit.max_gas_price:
+                yield oracle.GAS_UNPAID
+
+
+class Markets(PriceService):
+    """Traders fetch proofs from an aggregator and submit them to the keyed feed themselves."""
+
+    template, feed_name, max_age_s = ("price-oracle", "markets.py"), "MarketFeed", 30
+    _latest = None
+
+    def on_value(self, value):
+        self._latest = value
+
+    def on_block(self, block):
+        price = signed_at = 0
+        if self._latest is not None and self._latest.is_keyed:
+            proof = self._latest.proof_for(self.code.MARKETS)
+            prices = [each.price for each in prices_in(proof).values()]
+            with suppress(RevertedError):
+                self.feed.verify(block.state, proof, block.header.timestamp)
+                if len(prices) == len(self.code.MARKETS):
+                    price, signed_at = min(prices), proof.signed.time
+        self.compare(price, signed_at, block)
+
+
+SERVICES = {
+    "blank": Blank,
+    "keeper": Keeper,
+    "security-monitor": Monitor,
+    "yield": Treasury,
+    "governance": Governance,
+    "fraud-desk": FraudDesk,
+    "price-oracle": PriceOracle,
+    "markets": Markets,
+}

@@ -1,0 +1,43 @@
+"""The oracle of a life reports each kind of fault, and excuses only what an announced obstacle holds up."""
+
+from math import inf
+
+import pytest
+
+from life.launch import DAY, HOUR
+from life.oracle import BUS_DOWN, NODE_DOWN, RESUME_S, TABLE_LATE, TABLE_TOO_OLD, Firing, Period, Work, judge
+
+WITHIN_S = 60
+OUTAGE = [Period(BUS_DOWN, DAY, DAY + HOUR)]
+MISSED_TABLE = [Period(TABLE_LATE, 0, DAY + HOUR), Period(TABLE_TOO_OLD, DAY, DAY + HOUR)]
+NAMED = [(DAY + 200, "NodeNotReady bus_unreachable")]
+
+
+@pytest.mark.parametrize(
+    ("done_after_s", "periods", "alerts", "found"),
+    [
+        (WITHIN_S, [], [], {"on time"}),
+        (WITHIN_S + 1, [], [], {"late"}),
+        (inf, [], [], {"missed"}),
+        (HOUR, [Period(NODE_DOWN, DAY, DAY + HOUR)], [(DAY, "NodeDown")], {"late"}),
+        (HOUR + RESUME_S + WITHIN_S, OUTAGE, NAMED, {"held up"}),
+        (HOUR + RESUME_S + WITHIN_S + 1, OUTAGE, NAMED, {"late"}),
+        (inf, OUTAGE, NAMED, {"missed"}),
+        (HOUR, OUTAGE, [(DAY + 200, "StreamStalled")], {"held up", "unannounced"}),
+        (HOUR, OUTAGE, [*NAMED, (DAY + 200, "ScheduleRunsDry")], {"held up", "false alerts"}),
+        (HOUR, OUTAGE, [*NAMED, (DAY + 2 * HOUR, "StreamStalled")], {"held up", "false alerts"}),
+        (HOUR, MISSED_TABLE, [(HOUR, "TableOverdue")], {"held up"}),
+        (HOUR, MISSED_TABLE, [(DAY, "TableOverdue")], {"held up", "unannounced"}),
+    ],
+)
+def test_the_verdict_on_one_piece_of_work(done_after_s, periods, alerts, found):
+    firings = [Firing(time, "a node", text, {}) for time, text in alerts]
+    verdict = judge([Work("work", DAY, DAY + done_after_s)], WITHIN_S, [], periods, firings, 2 * DAY)
+    assert verdict.counts.keys() == {"due", *found}
+    assert len(verdict.faults) == len(found - {"on time", "held up"})
+
+
+def test_an_effect_without_work_is_a_fault():
+    assert judge([], WITHIN_S, [(DAY, "a pause")], [], [], 2 * DAY).faults == [
+        "day  1 00:00:00 unwanted: a pause"
+    ]

@@ -1,0 +1,166 @@
+"""Single ordinary events that have stopped a template, each judged by the oracle of a whole life."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from life.events import reboot
+from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
+from life.world import LAUNCHED_S, run_world
+
+pytestmark = pytest.mark.slow
+
+
+def run(template, script, seconds, lag=0, **options):
+    """Run `script` once the service works. Return the world, unless the oracle finds a fault."""
+    worlds = []
+
+    async def after_launch(world):
+        worlds.append(world)
+        for operator in world.operators[3:]:
+            operator.endpoint.lag = lag
+        await world.until(LAUNCHED_S)
+        await script(world)
+
+    verdict = run_world(template, after_launch, LAUNCHED_S + seconds, **options)
+    assert not verdict.faults, "\n".join(verdict.faults)
+    return worlds[0]
+
+
+def count_on_time(world):
+    return sum(work.done_at <= work.due_at + world.service.within_s for work in world.service.works)
+
+
+def alerts_of(world):
+    return {firing.text for firing in world.alerts.firings}
+
+
+async def demand(world):
+    world.service.demand(Random(0))
+
+
+async def reboot_two_operators(world):
+    """A quorum is online throughout."""
+    for operator in world.operators[:2]:
+        await reboot(world, operator, 90)
+        await world.sleep(3 * MINUTE)
+
+
+@pytest.mark.parametrize("template", ["security-monitor", "keeper"])
+def test_a_watcher_acts_after_two_reboots(template):
+    async def script(world):
+        await reboot_two_operators(world)
+        await demand(world)
+
+    assert count_on_time(run(template, script, HOUR)) == 1
+
+
+@pytest.mark.parametrize("period_s", [HOUR, DAY + HOUR], ids=["same attempt", "next attempt"])
+def test_a_passed_proposal_is_executed_after_two_reboots(period_s):
+    async def script(world):
+        world.service.propose(period_s)
+        await world.sleep(2 * MINUTE)
+        await reboot_two_operators(world)
+
+    assert count_on_time(run("governance", script, period_s + HOUR)) == 1
+
+
+def test_a_passed_proposal_is_executed_although_two_endpoints_lag():
+    async def script(world):
+        world.service.propose(96)
+
+    assert count_on_time(run("governance", script, HOUR, lag=2)) == 1
+
+
+@pytest.mark.parametrize("template", ["blank", "fraud-desk", "keeper", "security-monitor"])
+def test_work_is_done_although_two_endpoints_lag(template):
+    async def script(world):
+        await world.sleep(HOUR)
+        await demand(world)
+
+    world = run(template, script, HOUR + 10 * MINUTE, lag=2)
+    assert count_on_time(world) == 1
+
+
+def test_the_markets_survive_one_slow_source_of_three():
+    async def script(world):
+        world.service.source_delays_s = {"c.prices.example": 1.0}
+        await demand(world)
+
+    world = run("markets", script, 2 * BLOCK_S)
+    values = world.latest_value.proof_for(world.service.code.MARKETS).keyed
+    assert [each.value for each in values] == [world.service.dollars * 10**8] * 3
+
+
+def test_the_monitor_sees_a_shortfall_in_every_second_block():
+    async def script(world):
+        await demand(world)
+        world.service.is_flapping = True
+
+    assert count_on_time(run("security-monitor", script, 2 * MINUTE, lag=1)) == 1
+
+
+def test_an_orphaned_block_does_not_pause_the_vault():
+    async def script(world):
+        world.service.feign_demand()
+        world.chain.orphaned_slots.add(world.chain.next_slot)
+        await world.sleep(MINUTE)
+
+    world = run("security-monitor", script, 2 * MINUTE)
+    assert len(world.chain.state.executions) == 1
+    assert not world.chain.state.processed_results
+
+
+def test_the_monitor_follows_a_new_table_once_its_own_has_no_quorum():
+    async def script(world):
+        for operator in world.operators[:2]:
+            operator.is_retired = True
+            await operator.stop()
+        world.publish_table()
+        await world.sleep(MINUTE)
+        await demand(world)
+
+    (work,) = run("security-monitor", script, HOUR).service.works
+    assert work.done_at < LAUNCHED_S + 10 * MINUTE
+
+
+def test_the_keeper_works_through_a_backlog_of_six_batches():
+    async def script(world):
+        for _ in range(6):
+            await demand(world)
+
+    works = run("keeper", script, HOUR).service.works
+    assert len(works) == 6
+    assert works[-1].done_at - works[0].due_at <= 600
+
+
+def test_a_healthy_start_raises_no_alert():
+    world = run("security-monitor", lambda world: world.sleep(0), 0)
+    assert world.latest_value is not None
+    assert not alerts_of(world)
+
+
+def test_a_feed_that_its_deposit_does_not_pay_raises_an_alert_and_resumes():
+    async def script(world):
+        world.chain.ledger.base_fee_wei = 300 * GWEI
+        await demand(world)
+        await world.sleep(20 * MINUTE)
+        world.chain.ledger.base_fee_wei = GWEI
+
+    world = run("price-oracle", script, 30 * MINUTE)
+    assert alerts_of(world) == {"FeedUnpaid"}
+    assert not world.service.outstanding
+
+
+def test_a_low_gas_deposit_raises_an_alert_while_the_feed_still_works():
+    async def script(world):
+        world.chain.set_models(
+            {GAS_DEPOSITS: replace(world.chain.state.models[GAS_DEPOSITS], balance=ETHER // 2)}
+        )
+        await demand(world)
+
+    world = run("price-oracle", script, 15 * MINUTE)
+    assert alerts_of(world) == {"GasDepositLow"}
+    assert count_on_time(world) == 2

@@ -1,0 +1,239 @@
+"""Connects the parties of one life, mines its blocks, and records what really is wrong."""
+
+import asyncio
+import logging
+from contextlib import contextmanager
+from copy import copy
+from functools import lru_cache
+from unittest.mock import patch
+
+import structlog
+
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate import ecdsa
+from hourglass.devtools.simulator.cached_pairings import CachingBackend
+from hourglass.testing.fakes.bus import MemoryHub
+from hourglass.testing.memory_settings import operator_table_rows
+from hourglass.testing.virtual_time import run_simulated
+from life import oracle, quiet
+from life.alerts import Alerts
+from life.author import ACCOUNT, Author
+from life.chain import Chain, now
+from life.launch import (
+    AGGREGATORS,
+    BLOCK_S,
+    DAY,
+    HOUR,
+    MINUTE,
+    OPERATOR_SET,
+    OPERATORS,
+    STAKE,
+    STALENESS_S,
+    WEEK,
+)
+from life.nodes import AGGREGATOR_ACCOUNTS, OPERATOR_KEYS, Aggregator, Operator
+from life.services import SERVICES
+
+TOLERATED_TABLE_AGE_S = WEEK + DAY + 2 * HOUR
+"""A table that is a day late is no obstacle, whatever the template."""
+LAUNCHED_S = 4 * MINUTE
+"""The time by which every service has begun its work."""
+
+
+class World:
+    def __init__(self, template, group, table_age_s, trace):
+        self._group, self._tasks, self._trace = group, set(), trace
+        self.moments, self.periods, self.current, self.crashes = set(), [], {}, []
+        self.changed_at = self.woke_at = self.skipped_s = 0
+        self.latest_value = None
+        aggregators = [account.address for account in AGGREGATOR_ACCOUNTS]
+        rows = operator_table_rows(OPERATOR_SET, [STAKE] * OPERATORS, OPERATOR_KEYS)
+        self.chain, self.hub = Chain(ACCOUNT.address, aggregators, rows, table_age_s), MemoryHub()
+        self.alerts = Alerts(self.chain.epoch)
+        self.service = SERVICES[template](self)
+        self.author = Author(self)
+        self.operators = [Operator(self, number) for number in range(OPERATORS)]
+        self.aggregators = [Aggregator(self, number) for number in range(AGGREGATORS)]
+        self.machines = [*self.operators, *self.aggregators]
+        longest_s = max(phase.timeout_s for phase in self.service.project.workflow.compile().phases)
+        self.usable_table_age_s = max(TOLERATED_TABLE_AGE_S, STALENESS_S - longest_s)
+        self._firing = set()
+
+    # ── For events ──
+
+    def spawn(self, work):
+        task = self._group.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def wake_at(self, time):
+        self.moments.add(time)
+
+    async def until(self, time):
+        self.wake_at(time)
+        await asyncio.sleep(time - now())
+
+    async def sleep(self, seconds):
+        await self.until(now() + seconds)
+
+    def publish_table(self):
+        stakes = [0 if operator.is_retired else STAKE for operator in self.operators]
+        self.chain.next_table = operator_table_rows(OPERATOR_SET, stakes, OPERATOR_KEYS)
+
+    def log(self, text):
+        if self._trace is not None:
+            self._trace(f"{oracle.format_time(now())} {text}")
+
+    def on_value(self, _key, value):
+        self.latest_value = value
+        self.service.on_value(value)
+
+    # ── Time ──
+
+    async def run(self, script, end):
+        for machine in self.machines:
+            machine.start()
+        self.spawn(self._launch())
+        self.spawn(script(self))
+        self.wake_at(end)
+        try:
+            while now() < end:
+                await self._run_slot(self.chain.next_slot)
+        finally:
+            for task in self._tasks:
+                task.cancel()
+
+    async def _launch(self):
+        await self.until(MINUTE + 1)
+        await self.author.launch()
+
+    async def _run_slot(self, slot):
+        await asyncio.sleep(slot - now())
+        if slot not in self.chain.missed_slots:
+            self._mine(slot)
+        await asyncio.sleep(BLOCK_S - 3)
+        if passed := {moment for moment in self.moments if moment <= now()}:
+            self.moments -= passed
+            self.changed_at = max(self.changed_at, *passed)
+        self._record_causes()
+        if now() >= self.woke_at + quiet.WAKE_S:
+            is_last = quiet.skippable_s(self)
+            await self._evaluate_alerts(self.machines if is_last or slot % MINUTE == 0 else self.aggregators)
+            if is_last and (seconds := quiet.skippable_s(self)):
+                self._skip(seconds)
+
+    def _mine(self, slot):
+        self.chain.mine(slot)
+        block = self.chain.ledger.latest_block
+        if block.transactions or block.logs:
+            self.changed_at = slot
+            events = [type(logged.event).__name__ for logged in (*block.events, *block.deliveries)]
+            calls = [
+                type(sent.call).__name__ + ("" if receipt.succeeded else " (reverted)")
+                for sent, receipt in zip(block.transactions, block.receipts, strict=True)
+            ]
+            self.log(f"  block: {', '.join(calls)} → {', '.join(events)}")
+        if slot not in self.chain.orphaned_slots:
+            self.service.on_block(block)
+
+    def _skip(self, seconds):
+        self.log(f"  skip of {seconds} s")
+        quiet.count_skipped_ticks(self, seconds)
+        self.chain.ledger.skip_empty_blocks(seconds // BLOCK_S, BLOCK_S)
+        self.service.on_skip(now(), now() + seconds)
+        asyncio.get_running_loop().skip(seconds, grace_s=2)
+        self.woke_at, self.skipped_s = now() - 3, self.skipped_s + seconds
+
+    async def _evaluate_alerts(self, machines):
+        known = len(self.alerts.firings)
+        await self.alerts.evaluate(machines)
+        firings = self.alerts.firings[known:]
+        for firing in firings:
+            self.author.on_alert(firing)
+        current = {firing.text for firing in firings}
+        for text in sorted(current - self._firing):
+            self.log(f"alert: {text}")
+        self._firing = current if machines is self.machines else self._firing | current
+
+    # ── The truth ──
+
+    def _record_causes(self):
+        causes = dict.fromkeys((*self._causes(), *self.service.causes(), *self.author.causes()))
+        for cause in [cause for cause in self.current if cause not in causes]:
+            self.current.pop(cause).end = self.changed_at = now()
+            self.log(f"over: {cause.name}")
+        for cause in [cause for cause in causes if cause not in self.current]:
+            self.current[cause] = oracle.Period(cause, now() - BLOCK_S)
+            self.periods.append(self.current[cause])
+            self.log(f"now: {cause.name}")
+
+    def _causes(self):
+        table, active = self.chain.table, [machine for machine in self.machines if not machine.is_retired]
+        online = sum(operator.is_online for operator in self.operators if operator.address in table.members)
+        has_aggregator = any(aggregator.is_online for aggregator in self.aggregators)
+        age_s = self.chain.ledger.head.timestamp - table.reference_timestamp
+        holds = {
+            oracle.NODE_DOWN: any(machine.task is None for machine in active),
+            oracle.ENDPOINT_DOWN: any(machine.endpoint.is_down for machine in active),
+            oracle.BUS_DOWN: not self.hub.up,
+            oracle.NO_QUORUM: 3 * online <= 2 * len(table.members) or not has_aggregator,
+            oracle.OPERATORS_LEFT: len(active) < len(self.machines) and age_s < MINUTE,
+            oracle.NOT_IN_TABLE: len(active) > len(table.members) + AGGREGATORS,
+            oracle.TABLE_LATE: age_s > WEEK,
+            oracle.TABLE_TOO_OLD: age_s > self.usable_table_age_s,
+        }
+        return [cause for cause, is_true in holds.items() if is_true]
+
+    def judge(self, end) -> oracle.Verdict:
+        service = self.service
+        verdict = oracle.judge(
+            service.works, service.within_s, service.unwanted, self.periods, self.alerts.firings, end
+        )
+        for time, text in self.crashes:
+            verdict.add_fault("node errors", time, text)
+        verdict.counts.update({"top-ups": self.author.top_ups, "simulated s": end - self.skipped_s})
+        return verdict
+
+    @contextmanager
+    def hearing_logs(self, level):
+        logged_at = {}
+
+        def hear(_logger, method, event):
+            if "exception" in event:
+                self.crashes.append((now(), f"{event['event']}: {event['exception']}"))
+            line = f"    {method}: {event['event']} {event.get('reason', '')}"
+            if now() >= logged_at.get(line, -MINUTE) + MINUTE:
+                logged_at[line] = now()
+                self.log(f"{line} {event.get('detail', '')}")
+            raise structlog.DropEvent
+
+        before = structlog.get_config()
+        wrapper = structlog.make_filtering_bound_logger(level)
+        structlog.configure(processors=[structlog.processors.format_exc_info, hear], wrapper_class=wrapper)
+        try:
+            yield
+        finally:
+            structlog.configure(**before)
+
+
+def run_world(template, script, seconds, seed=0, table_age_s=2 * HOUR, trace=None) -> oracle.Verdict:
+    """Launch a template, run `script(world)` beside it, and judge the first `seconds`."""
+
+    async def main():
+        group, backend = asyncio.TaskGroup(), default_backend()
+        world = World(template, group, table_age_s, trace)
+        with (
+            world.alerts.installed(),
+            world.hearing_logs(logging.ERROR if trace is None else logging.INFO),
+            # The in-memory bus polls during an outage, which costs most of the CPU time at its usual rate.
+            patch("hourglass.testing.fakes.bus.RECONNECT_S", 1.0),
+            patch("hourglass.testing.direct_performer.traceback"),
+            patch("hourglass.certificate.ecdsa.recovered_key", lru_cache(ecdsa.recovered_key)),
+            patch.object(backend, "pairing_is_one", CachingBackend(copy(backend)).pairing_is_one),
+        ):
+            async with group:
+                await world.run(script, seconds)
+        return world.judge(seconds)
+
+    return run_simulated(main, seed)
