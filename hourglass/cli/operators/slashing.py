@@ -12,12 +12,15 @@ from hourglass.avs.networks import stake_settings
 from hourglass.avs.offences import rule_of
 from hourglass.avs.signed_values import CertificateSearch, Findings, SignedValue
 from hourglass.avs.slasher import Slash, SlashingScope, Stage
+from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
+from hourglass.chain.port import Block
 from hourglass.chain.tables.core_chain import open_core_endpoint
+from hourglass.chain.tick_blocks import TickBlock
 from hourglass.cli.common.arguments import parse_operator_set, parse_payload, read_file
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
@@ -131,6 +134,14 @@ async def signers(
         str | None,
         typer.Option(metavar="HASH", help="The certificate to select, if the transaction holds several."),
     ] = None,
+    orphaned_block: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HASH",
+            help="For a tick or an alarm: the block that its signers say they read. It excuses them if a reorg has "
+            "removed it, and if its time fits the tick.",
+        ),
+    ] = None,
     accuse: Annotated[
         bool,
         typer.Option(
@@ -143,7 +154,7 @@ async def signers(
     """Verify the certificate of a result, tick or report, and list its signers with the rulings against them.
 
     For an alarm, the signers are those of the tick that it contains. If that tick is not certified, they are the
-    alarm's own.
+    alarm's own. For a tick with a `depth`, the command shows the block by whose state to judge the value.
 
     The command cannot know whether the value was false. The arbiter decides that, and then adds --accuse and --safe.
     The vetoer runs the command without them to check the ruling.
@@ -153,6 +164,9 @@ async def signers(
     """
     found = await _find_signed_values(context, submission, on_chain, workflow, creator, payload)
     signed = _select(found, submission, message_hash)
+    source = await context.chain()
+    if orphaned_block is not None:
+        signed = await with_orphaned_block(source, signed, await _read_cited_block(source, orphaned_block))
     claim, table = signed.claim, signed.table
     slashed = await SlashedSet.open(context, claim.operator_set)
     citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
@@ -170,6 +184,7 @@ async def signers(
         "phase": claim.phase_index,
         "value": "0x" + claim.value.hex(),
         **({} if claim.time is None else {"value time": format_timestamp(claim.time)}),
+        **_block_fields(await find_tick_block(source, claim)),
         "message hash": "0x" + claim.message_hash.hex(),
         "operator set": str(claim.operator_set),
         "table": format_timestamp(table.reference_timestamp),
@@ -298,6 +313,24 @@ def _select(findings: Findings, submission: str, message_hash: str | None) -> Si
             for text, signed in by_hash.items()
         )
     raise RefusedError(Reason.EVIDENCE_VOID, f"{detail} {hint.removesuffix('.')}.")
+
+
+def _block_fields(found: TickBlock | str | None) -> dict[str, Any]:
+    if not isinstance(found, TickBlock):
+        return {} if found is None else {"block unknown": found}
+    header = found.header
+    return {"block": header.number, "block hash": "0x" + header.hash.hex(), "read time": found.read_time}
+
+
+async def _read_cited_block(chain: EvmChain, text: str) -> Block:
+    if (raw := try_decode_hex(text)) is None or len(raw) != WORD_BYTES:
+        raise invalid_config_error(f"--orphaned-block is {text!r}: pass a block hash of {WORD_BYTES} bytes.")
+    if (block := await chain.block_by_hash(raw)) is None:
+        raise invalid_config_error(
+            f"The endpoint has no block {text}. Nodes soon discard orphaned blocks, so this does not refute the "
+            "signers: try another endpoint, or a block explorer's list of forked blocks."
+        )
+    return block
 
 
 def _is_hash(text: str) -> bool:

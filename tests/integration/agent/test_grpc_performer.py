@@ -25,7 +25,7 @@ from hourglass.testing.nats_server import free_port
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, StakeWeight, Tick
 from hourglass.workflow.phase_payload import MAGIC
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.series import TickValue, encode_continuous_metadata
 
 pytestmark = pytest.mark.processes
 
@@ -166,6 +166,12 @@ async def test_a_task_that_poses_as_a_phase_never_reaches_the_performer(address:
     for payload in (MAGIC, MAGIC + b"\x01" + bytes(900)):
         assert (await refused(performer, task(payload))).reason is Reason.TASK_POSES_AS_PHASE
     assert int(await performer.perform(task(b"calls"), TIMEOUT_S)) == before + 1
+
+
+async def test_a_tick_with_a_depth_is_refused(address: str, connect: Open) -> None:
+    metadata = encode_continuous_metadata(12, 1, "block_depth=3 majority")
+    work = replace(phase(PhaseType.CONTINUOUS, tick=Tick(1)), metadata=metadata)
+    assert (await refused(await connect(address), work)).reason is Reason.PERFORMER_UNSUITED
 
 
 async def test_a_tick_without_its_first_byte_is_refused(address: str, connect: Open) -> None:

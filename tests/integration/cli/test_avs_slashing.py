@@ -82,7 +82,7 @@ def monitor() -> Workflow:
         return 1
 
     built = Workflow("price")
-    stream = built.continuous(**PHASE, interval="1s", until=True, tolerance="exact")(observe)
+    stream = built.continuous(**PHASE, interval="1s", until=True, tolerance="exact", depth=3)(observe)
     built.conditional(**PHASE, when=found(stream))(act)
     return built
 
@@ -473,6 +473,12 @@ async def test_a_forged_alarm_costs_the_signers_of_its_tick_or_else_its_own(
         # The first operator only verified the tick, and signed the alarm as an honest agent would.
         submission = await drill.submit_result(*attempt, alarm(tick))
         ruled = await drill.evidence("signers", submission, "--accuse", "-y", key="arbiter")
+        assert (ruled["block"], ruled["read time"]) == (attempt[1].started_block, attempt[1].started_at)
+        with pytest.raises(RefusedError, match="is canonical"):
+            await drill.evidence("signers", submission, "--orphaned-block", ruled["block hash"])
+        for unknown in ("0x12", "0x" + "12" * 32):
+            with pytest.raises(ConfigError, match=unknown):
+                await drill.evidence("signers", submission, "--orphaned-block", unknown)
         batch = file_of(alarm(tick), idle)
         with pytest.raises(RefusedError, match=ruled["message hash"]):
             await drill.evidence("signers", batch)
