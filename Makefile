@@ -195,6 +195,11 @@ clean: ## Remove the installed tools and environments
 	@touch $@
 
 # The tests in tests/amsterdam need this node. The first build compiles go-ethereum.
+.setup/geth: tests/amsterdam/node/go.mod
+	@echo "Setting up: go-ethereum (several minutes at first)"
+	@GOBIN="$(CURDIR)/.setup" go install github.com/ethereum/go-ethereum/cmd/geth@$$(awk '$$1 == "github.com/ethereum/go-ethereum" {print $$2}' $<)
+	@touch $@
+
 .setup/amsterdam-node: $(wildcard tests/amsterdam/node/*)
 	@echo "Setting up: a chain with the rules of the Amsterdam fork (several minutes at first)"
 	@mkdir -p .setup

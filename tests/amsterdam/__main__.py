@@ -1,4 +1,4 @@
-"""`python -m amsterdam [PYTEST ARGUMENTS]`: builds a chain with the fork's rules, then runs the tests on it."""
+"""`python -m amsterdam [PYTEST ARGUMENTS]`: builds geth and a chain with the fork's rules, then runs their tests."""
 
 import shutil
 import subprocess
@@ -16,7 +16,7 @@ def main() -> int:
     """Return the exit code of make or pytest. Without Go, the run fails only in CI."""
     if shutil.which("go") is None:
         return report(UnavailableError(f"the Amsterdam fork's rules need Go, to build {HERE / 'node'}"))
-    built = subprocess.run(["make", "--no-print-directory", str(NODE)], cwd=ROOT, check=False)
+    built = subprocess.run(["make", "--no-print-directory", str(NODE), ".setup/geth"], cwd=ROOT, check=False)
     if built.returncode:
         return built.returncode
     return subprocess.run([sys.executable, "-m", "pytest", str(HERE), *sys.argv[1:]], check=False).returncode
