@@ -11,9 +11,13 @@ from simulation.keeper_network import CONSUMER, POOL, Run, keeper, simulate
 
 from agent.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
+from hourglass.chain.view_batches import MAX_VIEWS
 from hourglass.devtools.bench import monitor_requests
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
+from hourglass.extensions.delivery.jobs.disarmed_streams import CHECK_INTERVAL_S
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.listing import PAGE_SIZE
+from hourglass.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.virtual_time import run_simulated
@@ -109,7 +113,9 @@ def test_an_aggregator_makes_only_shared_requests_for_a_scheduled_monitor(overla
 @pytest.mark.processes
 @pytest.mark.timeout(1_800)
 async def test_500_monitors_on_the_contracts_would_take_at_most_300_requests_a_day_each() -> None:
-    few, many = await monitor_requests.measure([1, 21], hours=6)
+    few, many = await monitor_requests.measure([1, 21], hours=1)
     assert (many["running"], many["transactions"]) == (21, 21)
     added = (many["requests_a_day"] - few["requests_a_day"]) / 20
-    assert few["requests_a_day"] / 500 + added <= 300
+    # Both runs fit into one page of schedules, which takes four requests, and into one batch of views.
+    pages = 4 * 86_400 / LIST_REFRESH_S / PAGE_SIZE + 2 * 86_400 / CHECK_INTERVAL_S / MAX_VIEWS
+    assert few["requests_a_day"] / 500 + added + pages <= 300

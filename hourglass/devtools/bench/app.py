@@ -388,8 +388,7 @@ def rpc(
     monitors: Annotated[
         str | None,
         typer.Option(
-            help="Instead, count an aggregator's requests with these numbers of monitors, separated by commas. "
-            "The hours are rounded up to a multiple of 6, the period of stream fees."
+            help="Instead, count an aggregator's requests with these numbers of monitors, separated by commas."
         ),
     ] = None,
     output: Output = Format.table,

@@ -3,13 +3,14 @@
 Each monitor is a project from the `security-monitor` template, with its own schedule, consumer, trust policy and stream
 fees, on a local chain with the real contracts. The aggregator has the jobs and settings of `hourglass aggregator run`.
 
-Ticks cause no requests in an aggregator, so the monitors tick rarely. They pay by the second, which makes them settle
-as often as any stream does.
+Ticks cause no requests in an aggregator, so the monitors tick rarely. A short fee period puts no settlement into the
+first of two equal windows, and one into the second. The difference counts at the template's real rate of settlements.
 """
 
 import asyncio
 import json
 import logging
+import re
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -32,7 +33,7 @@ from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.fees.streams import DEFAULT_PERIOD_S
+from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.loop_time import loop_time
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.nodes.aggregator import open_contracts
@@ -41,7 +42,7 @@ from hourglass.devtools.bench.template_service import DEPOSIT_WEI, FEES, create_
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
-from hourglass.operations.project.templates import write_project
+from hourglass.operations.project.templates import TEMPLATES, write_project
 from hourglass.operations.registration import register
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
@@ -58,6 +59,8 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.schedules import DAY_S
 
 INTERVAL_S = 600
+TEMPLATE = "security-monitor"
+INTERVAL_OPTION = re.compile(r'interval="(\d+)s"')
 WARM_UP_S = 1_800
 """Time for all monitors to start, and for the rechecks of their starts to end."""
 BLOCK_GAS = 10**9
@@ -65,17 +68,27 @@ TIMEOUT_S = 120
 
 
 async def measure(counts: Sequence[int], hours: int) -> list[dict[str, Any]]:
-    """Return a row for each number of monitors. A measurement lasts for a whole number of settlement periods."""
+    """Return a row for each number of monitors. Each of the two windows lasts for `hours`."""
     set_up_logs(logging.ERROR)
-    seconds = -(-hours * 3_600 // DEFAULT_PERIOD_S) * DEFAULT_PERIOD_S
-    return [await _measure(count, seconds) for count in sorted(counts)]
+    return [await _measure(count, hours * 3_600) for count in sorted(counts)]
+
+
+def _settlements_per_day() -> float:
+    """Return how often the unchanged template settles at the default fees."""
+    (interval_s,) = map(
+        int, INTERVAL_OPTION.findall((TEMPLATES / TEMPLATE / "workflow.py").read_text("utf-8"))
+    )
+    rate = StreamRate(FEES.stream_fee_per_second, 0, FEES.stream_period_s, per_tick=FEES.stream_fee_per_tick)
+    return DAY_S / (rate.period_ticks(interval_s) * interval_s)
 
 
 async def _measure(count: int, seconds: int) -> dict[str, Any]:
     async with Anvil.start() as anvil:
         aggregator, operator = anvil.accounts[1], anvil.accounts[-1]
         registration = OperatorRegistration(operator.address, KEYS[0], {SET: (1,)})
-        fees = FEES.model_copy(update={"stream_fee_per_tick": 0})
+        fees = FEES.model_copy(
+            update={"stream_fee_per_tick": 0, "stream_period_s": WARM_UP_S + seconds * 3 // 2}
+        )
         deployed = await deploy_local(anvil, [registration], [aggregator.address], with_fees=fees)
         await anvil.fund(deployed.admin.address, 2 * count * DEPOSIT_WEI)
         settings = deployed.settings(anvil.rpc_url, anvil.chain_id)
@@ -97,9 +110,9 @@ async def _measure(count: int, seconds: int) -> dict[str, Any]:
 
 
 async def _deploy_monitor(folder: Path, payer: Payer, deliveries: Address) -> Workflow:
-    write_project(folder, "security-monitor")
+    write_project(folder, TEMPLATE)
     code, payer = folder / "workflow.py", replace(payer, project=folder)
-    code.write_text(code.read_text("utf-8").replace('interval="6s"', f"interval={INTERVAL_S}"), "utf-8")
+    code.write_text(INTERVAL_OPTION.sub(f"interval={INTERVAL_S}", code.read_text("utf-8")), "utf-8")
     await deploy_contracts(folder, payer.chain, payer.sender, deliveries)
     workflow = load_workflow(str(code))
     await register(payer, workflow.compile(), policy_timeout_s=inf)
@@ -151,15 +164,19 @@ class _Nodes:
                 await asyncio.sleep(WARM_UP_S)
                 before, sent = endpoint.requests, await self._count_transactions()
                 await asyncio.sleep(seconds)
-                per_day = (endpoint.requests - before) * DAY_S // seconds
+                polling = endpoint.requests - before
+                await asyncio.sleep(seconds)
+                settling = max(0, endpoint.requests - before - 2 * polling)
                 states = [stream["health"]["state"] for stream in ready[0].report.streams()]
                 for task in tasks:
                     task.cancel()
+        per_day = round(polling * DAY_S / seconds + settling * _settlements_per_day())
         return {
             "monitors": len(self.workflows),
             "running": states.count("running"),
             "transactions": await self._count_transactions() - sent,
             "warm_up_requests": before,
+            "per_settlement": settling // len(self.workflows),
             "requests_a_day": per_day,
             "per_monitor": per_day // len(self.workflows),
         }
