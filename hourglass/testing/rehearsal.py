@@ -32,9 +32,10 @@ ARBITER = MORE_ACCOUNTS["arbiter"]
 BN254_TABLES = "TransportedTables"
 IDLE_BLOCK_S = 1.0
 """The time between empty blocks, if transactions are mined at once."""
-BASE_BLOCK_S = 2.0
-REFRESH_INTERVAL_S = 12 * 3_600
-"""The age at which an unchanged table is transported again. It is half of the shortest staleness limit."""
+DESTINATION_BLOCK_S = 2.0
+"""The destination chain's longest block time. Base is ten times as fast."""
+REFRESH_INTERVAL_S = 7 * 86_400
+"""The interval of EigenLayer's regular table updates on Ethereum."""
 SetKey = tuple[Address, int]
 
 
@@ -46,6 +47,8 @@ class Rehearsal:
     addresses: EigenLayerAddresses
     """The stand-ins on the stake chain. The verifiers have the same addresses on the destination chain."""
     _transported: dict[SetKey, tuple[Any, int]] = field(default_factory=dict)
+    _triggers: dict[SetKey, tuple[Any, int]] = field(default_factory=dict)
+    """Each operator set's members and number of slashes at its last update."""
     _mines_at_once: bool = True
     _histories: list[StateHistory] = field(init=False)
 
@@ -59,14 +62,14 @@ class Rehearsal:
         return {"chain_id": chain.chain_id, "rpc_url": chain.rpc_url, "eigenlayer": eigenlayer}
 
     async def keep_running(self, announce: Callable[[str], None], block_s: float) -> None:
-        """Mine blocks, transport each table that has changed, and delete old states, until cancelled.
+        """Mine blocks, transport each table that is due, and delete old states, until cancelled.
 
-        `block_s` is the stake chain's block time, and the destination chain is at least as fast as Base. With 0, both
+        `block_s` is the stake chain's block time, and the destination chain's is at most 2 s. With 0, both
         chains mine each transaction at once.
         """
         self._mines_at_once, stake_s = not block_s, block_s or IDLE_BLOCK_S
         await self._set_automine(self._mines_at_once)
-        destination_blocks = ceil(stake_s / BASE_BLOCK_S)
+        destination_blocks = ceil(stake_s / DESTINATION_BLOCK_S)
         step_s, clock = stake_s / destination_blocks, asyncio.get_running_loop().time
         while True:
             for _ in range(destination_blocks):
@@ -75,7 +78,7 @@ class Rehearsal:
             await self.chains[0].mine()
             await self.prune_states()
             try:
-                for avs, number in await self.transport_tables():
+                for avs, number in await self.transport_tables(only_due=True):
                     announce(f"Transported the table of operator set {number} of {avs}.")
             except ChainError as error:
                 announce(f"A table was not transported, and will be tried again: {error}")
@@ -88,21 +91,30 @@ class Rehearsal:
     async def _set_automine(self, enabled: bool) -> None:
         await asyncio.gather(*(chain.set_automine(enabled) for chain in self.chains))
 
-    async def transport_tables(self) -> list[SetKey]:
-        """Send each changed or aging table to both chains, and return its operator set. Raises ChainError."""
+    async def transport_tables(self, only_due: bool = False) -> list[SetKey]:
+        """Send each changed or week-old table to both chains, and return its operator set. Raises ChainError.
+
+        With `only_due`, follow EigenLayer's schedule: only a join, an exit or a slash brings an update forward.
+        """
         updated = []
         for key in await self._read(TABLE_REGISTRY, "getActiveGenerationReservations", block="latest"):
             head = await self.chains[0].request("eth_getBlockByNumber", "latest", False)
             block = head["number"]
+            last, sent_at = self._transported.get(key, (None, 0))
+            is_recent = int(head["timestamp"], 16) < sent_at + REFRESH_INTERVAL_S
+            triggers = (
+                await self._read(MANAGER, "getMembers", key, block=block),
+                await self._read(MANAGER, "getSlashCount", key, block=block),
+            )
+            if only_due and is_recent and triggers == self._triggers.get(key):
+                continue
             is_ecdsa = (
                 await self._read(KEYS, "getOperatorSetCurveType", key, block=block) == CURVE_TYPES["ecdsa"]
             )
             _, staleness_s = await self._read(TABLE_REGISTRY, "getOperatorSetConfig", key, block=block)
             table = await (self._ecdsa_table if is_ecdsa else self._bn254_table)(key, block)
-            last, sent_at = self._transported.get(key, (None, 0))
-            if not table or (
-                last == (table, staleness_s) and int(head["timestamp"], 16) < sent_at + REFRESH_INTERVAL_S
-            ):
+            if not table or (is_recent and last == (table, staleness_s)):
+                self._triggers[key] = triggers
                 continue
             # A table gets blocks of its own, because it needs the same timestamp on both chains.
             await self._set_automine(True)
@@ -114,6 +126,7 @@ class Rehearsal:
             finally:
                 await self._set_automine(self._mines_at_once)
             self._transported[key] = (table, staleness_s), timestamp
+            self._triggers[key] = triggers
             updated.append(key)
         return updated
 
@@ -167,7 +180,11 @@ class Rehearsal:
 
     async def _read_all(self, contract: str, function: str, *arguments: Any, block: str) -> tuple[Any, ...]:
         abi = load_contract(contract)
-        to = self.addresses.key_registrar if contract == KEYS else self.addresses.cross_chain_registry
+        to = {
+            KEYS: self.addresses.key_registrar,
+            MANAGER: self.addresses.allocation_manager,
+            TABLE_REGISTRY: self.addresses.cross_chain_registry,
+        }[contract]
         call = {"to": to, "data": "0x" + abi.encode_call(function, *arguments).hex()}
         return abi.decode_result(
             function, bytes.fromhex((await self.chains[0].request("eth_call", call, block))[2:])

@@ -39,8 +39,8 @@ def rehearse(
 
     Writes the owner's AVS file and keys, and a folder with a funded key for each other party: an author, a guardian, an
     arbiter, a payer, two aggregators and five operators. The chains, the bus and the aggregators get free ports.
-    Each operator has 100 ether of stake, and tables follow changes within a block.
-    The chains have the block times of Ethereum and Base, and agents wait for the same confirmations as there.
+    Each operator has 100 ether of stake. As on Ethereum, tables come weekly, and after a join, an exit or a slash.
+    The source chain has Ethereum's block time and confirmations. The destination chain mines a block every 2 s.
     """
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise invalid_config_error(f"{folder} is not an empty folder: delete it, or name another folder.")

@@ -10,6 +10,7 @@ import typer
 from hourglass.avs.exposure import Exposure, read_exposures
 from hourglass.avs.networks import stake_settings
 from hourglass.avs.offences import rule_of
+from hourglass.avs.payouts import Payout, read_payouts
 from hourglass.avs.signed_values import CertificateSearch, Findings, SignedValue
 from hourglass.avs.slasher import Slash, SlashingScope, Stage
 from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
@@ -44,8 +45,6 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_CALLDATA_DIGITS = 2**22
-CORE = "LocalAllocationManager"
-"""The stand-in has the functions of EigenLayer's AllocationManager, DelegationManager and StrategyManager."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +94,10 @@ class SlashedSet:
                 "account with --safe or --key."
             )
         return create_payer(account, self.chain, NetworkConfig(chain=self.settings), self.context.progress)
+
+    async def payouts(self) -> list[Payout]:
+        """Return the executed slashes whose stake EigenLayer still holds."""
+        return await read_payouts(self.chain, self.exposure.slasher.scope.manager, self.key)
 
     async def read(self) -> tuple[list[Slash], int]:
         """Return the set's slashes, and the chain's time.
@@ -232,7 +235,8 @@ async def slashes(
     """List an operator set's slashes and its slashing terms, and veto or execute slashes.
 
     A slash takes nothing unless someone executes it before it expires. With --execute, the command exits with 1 if
-    EigenLayer rejected a slash or a payout, which you can then retry.
+    EigenLayer rejected a slash or a payout, which you can then retry. EigenLayer holds slashed stake for about a week:
+    the command lists each payout's date, from which --execute pays it out.
     """
     slashed = await SlashedSet.open(context, parse_operator_set(operator_set))
     if veto:
@@ -244,11 +248,13 @@ async def slashes(
         "allocated stake": " ".join(exposure.describe() for exposure in slashed.exposures),
     }
     rows = [_slash_fields(slash, now) for slash in found]
+    payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
     if output is Format.json:
-        show_record(output, fields | {"slashes": rows, "rejected": rejections})
+        show_record(output, fields | {"slashes": rows, "payouts": payouts, "rejected": rejections})
     else:
         show_record(output, fields)
         print_rows(output, "Slashes" if rows else "There are no slashes.", rows)
+        print_rows(output, "Payouts: run with --execute once they are due" * bool(payouts), payouts)
         print_rows(output, "Rejected" * bool(rejections), rejections)
     if rejections:
         raise typer.Exit(Exit.FAILED)
@@ -405,7 +411,7 @@ async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
 
 
 async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
-    """Execute the due slashes, and pay out every slash of the set. Return the calls that reverted."""
+    """Execute the due slashes, and make the due payouts. Return the calls that reverted."""
     payer, slasher, rejections = slashed.payer(), slashed.exposure.slasher, []
 
     async def send(call: CallContract, label: str) -> None:
@@ -418,12 +424,9 @@ async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
     for slash in found:
         if slash.slasher == slasher.address and slash.is_pending(now) and slash.executable_at <= now:
             await send(slasher.call("execute", slash.id), f"Slashing {slash.operator}")
-    abi = load_contract(CORE)
-    (delegation,) = await slashed.chain.view(abi, slasher.scope.manager, "delegation")
-    (strategies,) = await slashed.chain.view(abi, delegation, "strategyManager")
-    for number in (await slashed.chain.view(abi, strategies, "getPendingSlashIds", slashed.key))[0]:
-        data = abi.encode_call("clearBurnOrRedistributableShares", slashed.key, number)
-        await send(CallContract(strategies, data), f"Releasing the stake of slash {number}")
+    for payout in await slashed.payouts():
+        if payout.is_due:
+            await send(payout.call, f"Releasing the stake of slash {payout.number}")
     return rejections
 
 
@@ -445,4 +448,13 @@ def _slash_fields(slash: Slash, now: int) -> dict[str, Any]:
         "veto until": format_timestamp(slash.executable_at),
         "expires": format_timestamp(slash.expires_at),
         "description": slash.description,
+    }
+
+
+def _payout_fields(payout: Payout) -> dict[str, Any]:
+    return {
+        "slash": payout.number,
+        "state": "due" if payout.is_due else "held",
+        "from block": payout.first_block,
+        "expected": format_timestamp(payout.expected_at),
     }

@@ -162,7 +162,7 @@ async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
         metadata_uri="https://example.org/2.json",
         fees=before["fees"]
         | {"phase_fee": "0.02 ether", "stream_fee_per_second": 0, "stream_fee_per_tick": 0},
-        operator_sets=[before["operator_sets"][0] | {"strategies": [OTHER], "max_staleness_s": "2d"}],
+        operator_sets=[before["operator_sets"][0] | {"strategies": [OTHER], "max_staleness_s": "8d"}],
     )
     deployed = [change.split()[1] for change in changes(await launch.plan()) if change.startswith("deploy")]
     assert deployed == ["slasher", "judge"], "a slasher's strategies are permanent"
@@ -194,13 +194,16 @@ async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
     _, staleness_s = await launch.view(
         TABLE_REGISTRY, addresses.cross_chain_registry, "getOperatorSetConfig", (avs, 1)
     )
-    assert staleness_s == 2 * 86_400
+    assert staleness_s == 8 * 86_400
     assert yaml.safe_load(network_file.read_text())["key"] == {"file": "mine.key"}
 
     changed = launch.settings()
     for setting, message in [
         ({"operator_sets": [changed["operator_sets"][0] | {"curve": "ecdsa"}]}, "a curve cannot change"),
-        ({"operator_sets": [changed["operator_sets"][0] | {"max_staleness_s": 60}]}, "only every 86,400 s"),
+        (
+            {"operator_sets": [changed["operator_sets"][0] | {"max_staleness_s": "6d"}]},
+            "only every 604,800 s",
+        ),
         ({"chains": [changed["chains"][0] | {"threshold": "51%"}]}, "6667 as its threshold, not 5100"),
         ({"chain": changed["chain"] | {"contracts": {"guard": contracts.releases}}}, "as its guard, not"),
         ({"address": OTHER}, "different addresses"),

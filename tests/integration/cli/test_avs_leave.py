@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ from typer.testing import CliRunner
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys
 from hourglass import Context, Workflow
-from hourglass.avs.deployment import MANAGER
+from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate import digests
 from hourglass.certificate.certificates import certify
@@ -31,6 +32,7 @@ from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import load_settings
+from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 pytestmark = pytest.mark.processes
@@ -131,6 +133,53 @@ async def test_leaving_frees_the_stake_collects_the_pay_and_names_the_running_ex
     await launch.source.request("anvil_mine", DELAY_BLOCKS)
     done = await leave(launch, joined)
     assert (done["complete"], done["slashable until"], done["withdrawn"]) == (True, None, [])
+
+
+async def test_the_stand_ins_free_stake_and_send_tables_when_eigenlayer_does(
+    launch: Launch, chain: EvmChain
+) -> None:
+    joined = await join(launch, *first_run(launch), "--allocate", "50%")
+    key, operator = OperatorSetId(Address.parse(joined["avs"]), 1), launch.account("operator-1")
+    addresses, transport = (
+        launch.rehearsal.addresses,
+        partial(launch.rehearsal.transport_tables, only_due=True),
+    )
+    manager = Address.parse(str(addresses.allocation_manager))
+
+    async def send(*call: Any) -> None:
+        await TransactionSender(chain, operator).send(
+            CallContract(manager, load_contract(MANAGER).encode_call(*call))
+        )
+
+    async def allocate(number: int, percent: int) -> None:
+        await send(
+            "modifyAllocations", operator.address, [((key.avs, number), [STRATEGY], [percent * 10**16])]
+        )
+
+    async def free_and_counted(blocks: int = 0) -> tuple[int, int]:
+        await launch.source.request("anvil_mine", blocks)
+        free = await launch.view(MANAGER, manager, "getAllocatableMagnitude", operator.address, STRATEGY)
+        table = await launch.view(
+            TABLE_REGISTRY, addresses.cross_chain_registry, "calculateOperatorTable", key
+        )
+        return free // 10**16, table[-1][0] // 10**18
+
+    assert await transport() == [key]
+    await allocate(2, 30)
+    await allocate(2, 0)
+    assert await free_and_counted() == (50, 50), "stake that was not slashable is free at once"
+    await allocate(1, 20)
+    assert [await free_and_counted(blocks) for blocks in (0, DELAY_BLOCKS, 1)] == [
+        (50, 50),
+        (50, 20),
+        (80, 20),
+    ]
+    for days, expected in ((6, []), (1, [key])):
+        await launch.pass_time(days * 86_400 + 60)
+        await launch.source.mine()
+        assert await transport() == expected
+    await send("deregisterFromOperatorSets", (operator.address, key.avs, [1]))
+    assert await transport() == [key]
 
 
 async def test_one_set_is_left_and_a_pending_allocation_is_removed_by_a_later_run(launch: Launch) -> None:

@@ -10,6 +10,7 @@ from dataclasses import astuple, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, patch
 
 import pytest
 import yaml
@@ -25,6 +26,7 @@ from hourglass import Context, Workflow, found
 from hourglass.avs.deployment import MANAGER, TIMELOCK
 from hourglass.avs.exposure import read_exposures
 from hourglass.avs.offences import describe_liability
+from hourglass.avs.payouts import read_payouts
 from hourglass.avs.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate import digests
@@ -44,7 +46,7 @@ from hourglass.cli.app import app
 from hourglass.cli.avs.files import load_avs
 from hourglass.cli.common.network import load_network
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ChainError, ConfigError, RefusedError
+from hourglass.errors import ChainError, ConfigError, RefusedError, RevertedError
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
 from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.abi import encode
@@ -320,6 +322,19 @@ async def test_the_signers_of_a_false_result_are_slashed_and_the_recipient_is_pa
         await drill.pass_time(WINDOW_S)
         assert await drill.execute_slashes() == ["executed"] * 3
         assert await drill.stakes() == [75 * ETHER] * 3 + [100 * ETHER]
+        assert drill.key in await drill.launch.rehearsal.transport_tables(only_due=True)
+        payouts = (await drill.evidence("slashes", str(drill.key)))["payouts"]
+        assert ([row["state"] for row in payouts], await drill.tokens_of(RECIPIENT)) == (["held"] * 3, 0)
+        manager = Address.parse(str(drill.launch.rehearsal.addresses.allocation_manager))
+        first, *_ = await read_payouts(drill.chain, manager, drill.key)
+        with pytest.raises(RevertedError, match="SlashResolutionDelayNotElapsed"):
+            await drill.chain.estimate_gas(first.call, RECIPIENT)
+        with patch.object(drill.chain, "view_or_none", AsyncMock(return_value=None)):  # before v1.13
+            assert all(payout.is_due for payout in await read_payouts(drill.chain, manager, drill.key))
+        head = await drill.chain.head()
+        assert first.expected_at > head.timestamp
+        await drill.launch.source.request("anvil_mine", payouts[-1]["from block"] - head.number)
+        await drill.execute_slashes()
         assert await drill.tokens_of(RECIPIENT) == 75 * ETHER
 
 

@@ -36,6 +36,7 @@ contract LocalAllocationManager is
     struct Slash {
         address[] strategies;
         uint256[] shares;
+        uint32 resolutionBlock;
     }
 
     struct AllocateParams {
@@ -69,6 +70,8 @@ contract LocalAllocationManager is
     uint32 public constant DEALLOCATION_DELAY = 50;
     /// @notice The blocks until a new slasher takes effect. As in EigenLayer, operators can leave in less time.
     uint32 public constant SLASHER_CONFIGURATION_DELAY = 75;
+    /// @notice The blocks between a slash and its payout. As on Ethereum, this is half of the deallocation delay.
+    uint32 public constant SLASH_RESOLUTION_DELAY_BLOCKS = 25;
     /// @notice The shares that each operator has in each strategy, until it is slashed.
     uint256 public constant OPERATOR_SHARES = 100 ether;
     uint64 private constant FULL_MAGNITUDE = 1e18;
@@ -80,8 +83,7 @@ contract LocalAllocationManager is
     /// @notice True for an account that has called `registerAsOperator`.
     mapping(address operator => bool) public isOperator;
     mapping(address operator => uint32 blocks) private _delays;
-    /// @dev A deallocation frees its magnitude at once, earlier than in EigenLayer.
-    mapping(address operator => mapping(address strategy => uint64)) private _promised;
+    mapping(address operator => mapping(address strategy => OperatorSet[])) private _backedSets;
     mapping(address avs => bool) private _described;
     mapping(address avs => address) private _registrars;
     mapping(address avs => mapping(uint32 id => Set)) private _sets;
@@ -115,6 +117,8 @@ contract LocalAllocationManager is
     error InvalidCaller();
     /// @notice The operator is not in the operator set, and its deallocation delay has passed.
     error OperatorNotSlashable();
+    /// @notice EigenLayer still holds the slashed stake. Run `hourglass evidence slashes` for the payout's date.
+    error SlashResolutionDelayNotElapsed();
 
     constructor(IPermissionController controller) LocalPermissions(controller) {}
 
@@ -195,7 +199,7 @@ contract LocalAllocationManager is
         for (uint256 i = 0; i < shares.length; ++i) {
             shares[i] = _slash(params.operator, key, params.strategies[i], params.wadsToSlash[i]);
         }
-        set.slashes.push(Slash(params.strategies, shares));
+        set.slashes.push(Slash(params.strategies, shares, uint32(block.number) + SLASH_RESOLUTION_DELAY_BLOCKS));
         slashId = set.slashes.length;
         set.unpaidSlashIds.add(slashId);
     }
@@ -206,6 +210,7 @@ contract LocalAllocationManager is
         returns (uint256[] memory amounts)
     {
         Set storage stored = _existing(set.avs, set.id);
+        if (block.number <= getSlashResolutionBlock(set, slashId)) revert SlashResolutionDelayNotElapsed();
         if (!stored.unpaidSlashIds.remove(slashId)) return amounts;
         Slash storage slash = stored.slashes[slashId - 1];
         amounts = slash.shares;
@@ -293,6 +298,17 @@ contract LocalAllocationManager is
         return _sets[set.avs][set.id].unpaidSlashIds.values();
     }
 
+    /// @notice Returns the last block in which a slash cannot be paid out, or zero if no payout is pending.
+    function getSlashResolutionBlock(OperatorSet calldata set, uint256 slashId) public view returns (uint32) {
+        Set storage stored = _sets[set.avs][set.id];
+        return stored.unpaidSlashIds.contains(slashId) ? stored.slashes[slashId - 1].resolutionBlock : 0;
+    }
+
+    /// @notice Returns the number of slashes that the operator set has had.
+    function getSlashCount(OperatorSet calldata set) external view returns (uint256) {
+        return _sets[set.avs][set.id].slashes.length;
+    }
+
     /// @notice Returns the DelegationManager, which is this contract.
     function delegation() external view returns (address) {
         return address(this);
@@ -332,9 +348,15 @@ contract LocalAllocationManager is
         return FULL_MAGNITUDE - _slashed[operator][strategy];
     }
 
-    /// @notice Returns the magnitude that the operator has not allocated.
-    function getAllocatableMagnitude(address operator, address strategy) external view returns (uint64) {
-        return getMaxMagnitude(operator, strategy) - _promised[operator][strategy];
+    /// @notice Returns the magnitude that the operator has not allocated. A pending deallocation frees nothing yet.
+    function getAllocatableMagnitude(address operator, address strategy) public view returns (uint64) {
+        uint64 free = getMaxMagnitude(operator, strategy);
+        OperatorSet[] storage sets = _backedSets[operator][strategy];
+        for (uint256 i = 0; i < sets.length; ++i) {
+            Allocation memory allocation = getAllocation(operator, sets[i], strategy);
+            free -= allocation.pendingDiff > 0 ? _target(allocation) : allocation.currentMagnitude;
+        }
+        return free;
     }
 
     /// @notice Returns the shares that are delegated to the operator in each strategy.
@@ -401,14 +423,18 @@ contract LocalAllocationManager is
         uint64 current = allocation.currentMagnitude;
         if (allocation.effectBlock != 0) revert ModificationAlreadyPending();
         if (magnitude == current) revert SameMagnitude();
-        uint64 promised = _promised[operator][strategy] - current + magnitude;
-        if (promised > getMaxMagnitude(operator, strategy)) revert InsufficientMagnitude();
-        _promised[operator][strategy] = promised;
+        Set storage stored = _existing(set.avs, set.id);
+        uint32 delay = 0;
+        if (magnitude > current) {
+            if (magnitude - current > getAllocatableMagnitude(operator, strategy)) revert InsufficientMagnitude();
+            delay = _delays[operator];
+        } else if (isOperatorSlashable(operator, set) && stored.strategies.contains(strategy)) {
+            delay = DEALLOCATION_DELAY + 1;
+        }
         allocation.pendingDiff = int128(uint128(magnitude)) - int128(uint128(current));
-        allocation.effectBlock =
-            uint32(block.number) + (magnitude > current ? _delays[operator] : DEALLOCATION_DELAY + 1);
-        _existing(set.avs, set.id).allocations[operator][strategy] = allocation;
-        _sets[set.avs][set.id].allocated[operator].add(strategy);
+        allocation.effectBlock = uint32(block.number) + delay;
+        stored.allocations[operator][strategy] = allocation;
+        if (stored.allocated[operator].add(strategy)) _backedSets[operator][strategy].push(set);
     }
 
     /// @dev A pending deallocation shrinks in proportion, and a pending allocation is spared, as in EigenLayer.
@@ -416,14 +442,12 @@ contract LocalAllocationManager is
         Set storage set = _sets[key.avs][key.id];
         if (!set.strategies.contains(strategy)) revert StrategyNotInOperatorSet();
         Allocation memory allocation = getAllocation(operator, key, strategy);
-        uint64 promised = _target(allocation);
         uint64 taken = uint64(allocation.currentMagnitude * wad / FULL_MAGNITUDE);
         allocation.currentMagnitude -= taken;
         if (allocation.pendingDiff < 0) {
             allocation.pendingDiff += int128(uint128(uint128(-allocation.pendingDiff) * wad / FULL_MAGNITUDE));
         }
         set.allocations[operator][strategy] = allocation;
-        _promised[operator][strategy] -= promised - _target(allocation);
         _slashed[operator][strategy] += taken;
         return OPERATOR_SHARES * taken / FULL_MAGNITUDE;
     }

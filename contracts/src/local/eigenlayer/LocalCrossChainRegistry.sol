@@ -20,7 +20,10 @@ contract LocalCrossChainRegistry is ICrossChainRegistryReads, IBN254TableCalcula
         uint32 maxStalenessPeriod;
     }
 
-    uint32 private constant UPDATE_INTERVAL = 1 days;
+    /// @notice A table omits the stake whose deallocation ends within this many blocks, and counts all other stake.
+    /// @dev Half of the deallocation delay, as the interval between tables is on Ethereum.
+    uint256 public constant LOOKAHEAD_BLOCKS = 25;
+    uint32 private constant UPDATE_INTERVAL = 7 days;
 
     LocalAllocationManager private immutable MANAGER;
     LocalKeyRegistrar private immutable KEYS;
@@ -133,8 +136,8 @@ contract LocalCrossChainRegistry is ICrossChainRegistryReads, IBN254TableCalcula
         returns (address[] memory operators, uint256[][] memory weights)
     {
         operators = MANAGER.getMembers(set);
-        weights =
-            MANAGER.getMinimumSlashableStake(set, operators, MANAGER.getStrategiesInOperatorSet(set), type(uint32).max);
+        uint32 horizon = uint32(block.number + LOOKAHEAD_BLOCKS);
+        weights = MANAGER.getMinimumSlashableStake(set, operators, MANAGER.getStrategiesInOperatorSet(set), horizon);
         uint256 count = 0;
         for (uint256 i = 0; i < operators.length; ++i) {
             uint256[] memory total = new uint256[](1);
