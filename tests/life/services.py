@@ -38,7 +38,7 @@ class Service:
     def __init__(self, world):
         self.world, self.chain = world, world.chain
         self.project = load_template(*self.template)
-        self.code = self.project.module
+        self.code, self.first_phase = self.project.module, self.project.workflow.compile().phases[0]
         self.works, self.unwanted = [], []
         self.chain.describe_contracts = self.contracts_at
 
@@ -238,13 +238,14 @@ class Treasury(Watcher):
 
 
 class Governance(ConsumerService):
-    """Every fourth proposal is voted down."""
+    """Votes last one to six days, and up to two that will pass run at once. Every fourth proposal is voted down."""
 
     template, busy_day, takes_old_results = ("governance",), 2, True
     proposals = 0
 
     def demand(self, random):
-        self.propose(random.randrange(DAY, 5 * DAY))
+        if sum(work.due_at > now() for work in self.works) < 2:
+            self.propose(random.choice((1, 1, 2, 5)) * DAY + random.randrange(DAY))
 
     def feign_demand(self):
         self.propose(DAY, is_orphaned=True)
@@ -315,6 +316,8 @@ class PriceService(Service):
 
     def demand(self, random):
         self.dollars = self.dollars * random.choice((98, 99, 101, 102)) // 100
+        if not self.outstanding:
+            self.add_work("a current price", now())
 
     def causes(self):
         if list(self.source_delays_s.values()).count(None) > 1:
