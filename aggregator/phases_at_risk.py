@@ -6,7 +6,8 @@ from itertools import islice
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.attempt.quorum_health import awaiting_confirmations, is_blocked_by_watermarks
+from aggregator.attempt.pacing import START_BLOCKS
+from aggregator.attempt.quorum_health import is_blocked_by_watermarks
 from aggregator.attempt.timings import Step
 from aggregator.metrics import AT_RISK, INBOX, MIN_PHASE_SAMPLES, OPEN, MonitoredAttempt
 from hourglass.certificate.certification import AnyTable
@@ -83,10 +84,13 @@ def _is_at_risk(attempt: MonitoredAttempt, longest: Callable[[PhaseDefinition], 
         return is_blocked_by_watermarks(session, attempt.answers)
     if session.chain_time - terms.started_at > terms.duration_s / 2:
         return True
+    # Operators wait for confirmations. Earlier times may omit that wait, because a backup opens its session late.
+    if attempt.open_duration_s < START_BLOCKS * session.pace.block_s:
+        return False
     threshold = terms.phase.consensus_threshold
-    # Earlier attempts may have been signed speculatively, which needs no confirmations.
-    counted = session.signers() | awaiting_confirmations(attempt.answers)
-    return is_quorum_unlikely(terms.table, threshold, counted, attempt.open_duration_s, longest(terms.phase))
+    return is_quorum_unlikely(
+        terms.table, threshold, session.signers(), attempt.open_duration_s, longest(terms.phase)
+    )
 
 
 def _slowest_times_for_phase(

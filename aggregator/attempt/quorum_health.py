@@ -63,18 +63,9 @@ def is_quorum_failing(session: PhaseSession, answers: ResponseTimes, opened_at: 
 def is_blocked_by_watermarks(session: PhaseSession, answers: ResponseTimes) -> bool:
     """Return True if so many journals do not cover the attempt that no quorum could sign once its condition holds."""
     table, collector = session.terms.table, session.latest_collector
-    unable = _refusing(answers, Reason.BELOW_WATERMARK)
-    return collector is not None and not collector.is_quorum(table.weight_of(table.members - unable))
-
-
-def awaiting_confirmations(answers: ResponseTimes) -> frozenset[Address]:
-    """Return the operators whose endpoints do not show the attempt's start as confirmed yet."""
-    return _refusing(answers, Reason.PHASE_NOT_OPEN)
-
-
-def _refusing(answers: ResponseTimes, reason: Reason) -> frozenset[Address]:
-    return frozenset(
+    unable = {
         operator
         for operator, (response, _) in answers.latest.items()
-        if response.said is ResponseKind.REFUSED and response.about == reason.code
-    )
+        if response.said is ResponseKind.REFUSED and response.about == Reason.BELOW_WATERMARK.code
+    }
+    return collector is not None and not collector.is_quorum(table.weight_of(table.members - unable))
