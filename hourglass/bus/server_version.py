@@ -1,6 +1,6 @@
 """Compares a NATS server's version with the tested one."""
 
-from nats.aio.client import ServerVersion
+from typing import Any
 
 TESTED_VERSION = (2, 15, 1)
 """The version in `requirements/run.txt`. CVE-2026-33218 and CVE-2026-33249, among others, affect earlier servers."""
@@ -10,8 +10,8 @@ UPGRADE_ADVICE = (
 )
 
 
-def describe_outdated(server: ServerVersion) -> str | None:
-    """Return a warning unless the server has at least the tested version."""
+def describe_outdated(server: Any) -> str | None:
+    """Return a warning unless a client's `connected_server_version` is at least the tested version."""
     try:
         version = server.major, server.minor, server.patch
     except ValueError:

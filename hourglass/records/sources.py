@@ -166,7 +166,7 @@ class Sources:
             positions = AgentStreamPositions(self.bus, attempt.table.operator_set)
             return await read_attempt_messages(self.bus, attempt), positions
         except BusError as error:
-            self.report_bus_error(error)
+            self._handle_bus_error(error)
             return None
 
     async def _responses_from_bus(
@@ -207,11 +207,11 @@ class Sources:
             }
         except BusError as error:
             # Bus configurations from earlier releases let observers read messages, but not consumer positions.
-            self.report_bus_error(error)
+            self._handle_bus_error(error)
             return from_bus
         return merge_responses((from_bus, responses_from_problems(problems)))
 
-    def report_bus_error(self, error: BusError) -> None:
+    def _handle_bus_error(self, error: BusError) -> None:
         """Report a bus failure and stop using the bus. Permission errors are common, and are ignored."""
         if error.reason is not Reason.BUS_DENIED:
             self.on_bus_failure(error)

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from hourglass.errors import BusError
+from hourglass.reasons import Reason
 from hourglass.records.bus import read_execution_messages
 from hourglass.records.event_log import EventLog
 from hourglass.records.sources import Sources
@@ -56,7 +57,8 @@ async def _read_bus_entries(sources: Sources, execution_id: ExecutionId) -> list
         messages = read_execution_messages(sources.bus, execution_id)
         return [message_to_entry(message, at, sources.names) async for message, at in messages]
     except BusError as error:
-        sources.report_bus_error(error)
+        if error.reason is not Reason.BUS_DENIED:
+            sources.on_bus_failure(error)
         return []
 
 
