@@ -88,17 +88,20 @@ async def test_a_template_runs_for_90_days_with_a_top_up_at_each_alert(tmp_path:
     async with open_funded(tmp_path / "service", template) as service:
         deposit_wei, end = await service.chain.balance(service.schedule), await now(service) + 90 * DAY_S
         author, top_ups, count = TransactionSender(service.chain, service.anvil.accounts[4]), 0, 0
-        service.aggregator = TransactionSender(
-            service.chain, service.aggregator.account
-        )  # with the default gas cap
         assert not await runs_dry(service)
         while await now(service) < end:
             count += 1
             service.gas_price_wei = (200 if count % 10 == 0 else 1) * GWEI
+            await service.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(service.gas_price_wei))
+            await service.anvil.mine()
+            # A new sender has the default gas cap, and no fee quote from before the jump in time.
+            service.aggregator = TransactionSender(service.chain, service.aggregator.account)
             if template == "keeper":
                 await upkeep(service, HOUR_S if count % 54 >= 30 else DAY_S)
             else:
-                await (await service.start()).finish(4 * DAY_S if template == "yield" else None)
+                # The first execution moves the funds, and the checkpoint expires in every second one after it.
+                has_alarm = template == "yield" and count % 2 == 1
+                await (await service.start()).finish(DAY_S if has_alarm else None)
             if await runs_dry(service):
                 await author.send(CallContract(service.schedule, b"", deposit_wei))
                 top_ups += 1
