@@ -314,8 +314,11 @@ class Reader:
                 await self.stack.enter_async_context(connecting),
                 {"CHAIN": name},
             )
+        full_node = re.search(r"full node +(\S+)", self.said[-1][2])
+        assert full_node or self.start_chains
         self.values[""] |= {
             "RPC_URL": source["rpc_url"],
+            "FULL_NODE": full_node[1] if full_node else source["rpc_url"],
             "DESTINATION": f"{destination['chain_id']}={destination['rpc_url']}",
         }
         for role in set(HEADINGS.values()) - {"owner"}:

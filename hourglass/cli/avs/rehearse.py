@@ -50,15 +50,20 @@ def rehearse(
 async def _run(folder: Path, block_s: float) -> None:
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
     from hourglass.testing.bls_installation import install_missing_bls_library
+    from hourglass.testing.full_node import serve_full_node
     from hourglass.testing.rehearsal import start_rehearsal
 
     await asyncio.to_thread(install_missing_bls_library)
     await waive_missing_sandbox()
     print_note("Starting two local chains …")
-    async with start_rehearsal() as rehearsal:
+    async with (
+        start_rehearsal() as rehearsal,
+        serve_full_node(rehearsal.chains[0].rpc, str(rehearsal.addresses.cross_chain_registry)) as full_node,
+    ):
         await write_rehearsal_files(folder, rehearsal)
         for chain in rehearsal.chains:
             out.print(f"  chain {chain.chain_id}  {chain.rpc_url}")
+        out.print(f"  full node    {full_node}  (the first chain, without old state)", soft_wrap=True)
         out.print(f"  AVS file     {folder / 'avs.yaml'}", soft_wrap=True)
         out.print(
             f"The chains are running. In another terminal, run `hourglass avs plan` in {folder}.",

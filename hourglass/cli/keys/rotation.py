@@ -19,6 +19,7 @@ from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import ChainError
 from hourglass.settings.usage_errors import unusable_key_error
 
 DAY_S = 86_400
@@ -72,11 +73,15 @@ class KeyRotation:
             case KeyChangeStep.EXCHANGE:
                 return "Register the new key in place of the old one, and join the operator set again."
             case KeyChangeStep.JOINED:
-                if await self._is_key_in_operator_table():
-                    return "Nothing: the latest operator table contains the new key."
+                outlook = "The next operator table will contain the new key."
+                try:
+                    if await self._is_key_in_operator_table():
+                        return "Nothing: the latest operator table contains the new key."
+                except ChainError as error:
+                    outlook = f"Whether the latest operator table contains the new key is unknown. {error}"
                 return (
                     "Give the node the new key now, as `bls_key` in agent.yaml or signer.yaml, and restart it with "
-                    "its existing journal. The next operator table will contain the new key."
+                    f"its existing journal. {outlook}"
                 )
 
     async def _is_key_in_operator_table(self) -> bool:

@@ -58,6 +58,9 @@ async def test_endpoint_without_old_state_names_the_setting(
     monkeypatch.setitem(CORE_CONTRACTS, ChainId(world.anvil.chain_id), CoreContracts(world.core, world.core))
     async with faulty_endpoint(world.anvil.rpc_url) as endpoint:
         endpoint.forgets = True
+        await world.set_members(
+            [Member(operator(0), (10,), keys(1)[0])]
+        )  # The latest state yields another table.
         async with world.chain(eigenlayer=None, rpc_url=endpoint.url) as chain:
             membership = SetMembership()
             await membership.refresh(chain, cast("Identity", None), [SET])

@@ -114,7 +114,9 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
             settings["chain"]["rpc_url"] = endpoint.url
 
         findings = await examined(network, NodeType.agent, limited)
-        assert ills(findings) == []
+        assert [(ill.check, ill.verdict) for ill in ills(findings)] == [
+            ("endpoint limits", CheckStatus.WARNS)
+        ]
         assert endpoint.too_wide
     assert "Each workflow is registered in this version." in [one.seen for one in findings]
 
