@@ -25,14 +25,12 @@ MAX_RECENT = 1_024
 LOCK_TIMEOUT_S = 1.0
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS blocks (
-    number INTEGER NOT NULL, hash BLOB NOT NULL, time INTEGER NOT NULL, until INTEGER NOT NULL,
-    PRIMARY KEY (time, hash, until)
+    number INTEGER NOT NULL, hash BLOB NOT NULL, time INTEGER NOT NULL, until INTEGER NOT NULL, child BLOB NOT NULL,
+    PRIMARY KEY (time, hash, child)
 ) WITHOUT ROWID
 """
 PRUNE = "DELETE FROM blocks WHERE time IN (SELECT time FROM blocks WHERE time < ? ORDER BY time LIMIT ?)"
-SELECT = """
-SELECT number, hash, time, max(until) FROM blocks WHERE time BETWEEN ? AND ? AND until > ? GROUP BY time, hash
-"""
+SELECT = "SELECT number, hash, time, until, child FROM blocks WHERE time BETWEEN ? AND ? AND until > ?"
 MAX_GAP_S = 7 * 86_400
 """The longest attempt. No tick reads a block that is older than its attempt."""
 
@@ -46,6 +44,8 @@ class LoggedBlock(NamedTuple):
     hash: bytes
     time: int
     until: int
+    child: bytes
+    """The hash of the block's child, or empty if the block was read as a start block."""
 
 
 def block_log_of(path: Path) -> Path:
@@ -63,12 +63,14 @@ class BlockLog:
 
     async def record(self, block: TickBlock) -> None:
         """Return once the block is on disk, or logged."""
-        row = LoggedBlock(block.header.number, block.header.hash, block.header.timestamp, block.until)
+        row = LoggedBlock(
+            block.header.number, block.header.hash, block.header.timestamp, block.until, block.child_hash
+        )
         if row not in self._recent:
             await self._writes.read(row, partial(self._store, row))
 
     async def _store(self, row: LoggedBlock) -> None:
-        fields = row._asdict() | {"hash": "0x" + row.hash.hex()}
+        fields = row._asdict() | {"hash": "0x" + row.hash.hex(), "child": "0x" + row.child.hex()}
         if self._path is None:
             log.info("ticks read a block", **fields)
         else:
@@ -84,7 +86,7 @@ def _insert(path: Path, row: LoggedBlock) -> None:
     with closing(sqlite3.connect(path, timeout=LOCK_TIMEOUT_S)) as connection, connection:
         for statement in (*SQLITE_PRAGMAS, SCHEMA):
             connection.execute(statement)
-        connection.execute("INSERT OR IGNORE INTO blocks VALUES (?, ?, ?, ?)", row)
+        connection.execute("INSERT OR IGNORE INTO blocks VALUES (?, ?, ?, ?, ?)", row)
         connection.execute(PRUNE, (row.time - RETENTION_S, PRUNE_BATCH_SIZE))
 
 

@@ -1,5 +1,6 @@
 """Compares a party's endpoints with the history that its role reads, for `doctor` and `avs join`."""
 
+import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
@@ -17,6 +18,7 @@ from hourglass.chain.history_probes import (
     widest_log_range,
 )
 from hourglass.chain.quorum_limits import DAY_S
+from hourglass.chain.tables.copies import serves_copies
 from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import ARCHIVE_ADVICE
 from hourglass.errors import ChainError
@@ -47,11 +49,7 @@ class EndpointNeeds:
         """Probe the source chain's log range, and the state from which operator tables are rebuilt."""
         if shortfall := await _probe_log_range(self.source):
             yield shortfall
-        if (
-            self.role is Role.guardian
-            or self.source.aggregator_urls
-            or not await self.source.uses_eigenlayer()
-        ):
+        if self.role is Role.guardian or not await self.source.uses_eigenlayer():
             return
         async with AsyncExitStack() as stack:
             core = self.config.eigenlayer
@@ -59,11 +57,14 @@ class EndpointNeeds:
                 core and await open_core_endpoint(core, self.config.request_timeout_s, stack)
             ) or self.source.rpc
             is_archive = await keeps_state(replace(self.source, rpc=rpc), TABLE_HISTORY_DAYS * DAY_S)
-        if not is_archive:
+        urls = self.source.aggregator_urls
+        if not is_archive and not any(await asyncio.gather(*map(serves_copies, urls))):
             seen = (
                 f"{mask_url(rpc.url)} keeps less than {TABLE_HISTORY_DAYS} days of state, so a BN254 operator table "
                 "cannot be rebuilt once stake has changed."
             )
+            if urls:
+                seen += f" These aggregators are unreachable or too old to help: {', '.join(map(mask_url, urls))}."
             yield Shortfall(seen, Reason.TABLE_UNAVAILABLE, ARCHIVE_ADVICE)
 
     async def probe_other_chain(self, config: ConnectionConfig) -> list[Shortfall]:

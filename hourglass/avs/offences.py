@@ -125,10 +125,10 @@ def kind_of_result(phase: PhaseDefinition, result: bytes) -> Kind:
 def find_excuse(kind: Kind, phase: PhaseDefinition | None, orphaned_block: bytes | None = None) -> str | None:
     """Return the reason why nobody is liable for a false value of this kind, or None. A report needs no phase.
 
-    `orphaned_block` is the hash of a block that the signers are shown to have read, and that a reorg has removed.
+    `orphaned_block` is the hash of a block that the signers claim to have read, and that a reorg has removed.
     """
     if orphaned_block is not None:
-        return f"its signers read block 0x{orphaned_block.hex()}, which a reorg has removed"
+        return f"its signers claim to have read block 0x{orphaned_block.hex()}, which a reorg has removed"
     rule = rule_of(kind)
     if rule.liable is Liable.NOBODY:
         return f"a ruling cannot cover {_with_article(kind)}, whose signers vouch only that {rule.vouches}"

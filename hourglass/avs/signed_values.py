@@ -101,7 +101,7 @@ class SignedValue:
     table: AnyTable
     signers: tuple[Address, ...]
     orphaned_block: bytes | None = None
-    """The hash of the block that a tick's signers read, if a reorg has removed that block."""
+    """The hash of the block that a tick's signers claim to have read, if a reorg has removed that block."""
 
     @property
     def excuse(self) -> str | None:

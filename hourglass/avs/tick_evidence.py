@@ -4,13 +4,18 @@ from dataclasses import replace
 
 from hourglass.avs.signed_values import Claim, SignedValue
 from hourglass.chain.block_time import DatedBlock, require_block
+from hourglass.chain.execution_events import events_of_execution
 from hourglass.chain.port import Block, Chain
 from hourglass.chain.tick_blocks import TickBlock, TickBlockFinder
 from hourglass.errors import ChainError, RefusedError
 from hourglass.reasons import Reason
+from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.series import decode_continuous_metadata, depth_of
 from hourglass.workflow.tick_clock import LEAD_S
 from hourglass.workflow.tick_depth import read_delay_s
+
+OUTSIDE_ATTEMPTS = "The tick's time is outside the phase's attempts on this chain."
 
 
 async def find_tick_block(chain: Chain, claim: Claim) -> TickBlock | str | None:
@@ -26,15 +31,32 @@ async def find_tick_block(chain: Chain, claim: Claim) -> TickBlock | str | None:
         )
     try:
         view = await chain.phase(claim.execution_id, claim.phase_index)
-        if view is None or not view.started_at <= claim.time <= view.deadline:
-            return "The tick's time is outside the phase's latest attempt on this chain."
-        start, head = DatedBlock(view.started_block, view.started_at), DatedBlock(view.block, view.as_of)
-        return await TickBlockFinder(chain).find(start, head, claim.time, depth)
+        if view is None or claim.time > view.deadline:
+            return OUTSIDE_ATTEMPTS
+        start: DatedBlock | None = DatedBlock(view.started_block, view.started_at)
+        if claim.time < view.started_at:
+            start = await _find_earlier_start(chain, claim, claim.time)
+        if start is None:
+            return OUTSIDE_ATTEMPTS
+        return await TickBlockFinder(chain).find(start, DatedBlock(view.block, view.as_of), claim.time, depth)
     except ChainError as error:
         return str(error)
 
 
-async def with_orphaned_block(chain: Chain, signed: SignedValue, cited: Block) -> SignedValue:
+async def _find_earlier_start(chain: Chain, claim: Claim, time: ChainTime) -> DatedBlock | None:
+    """Return the start of the attempt that was open at `time`."""
+    for logged in reversed(await events_of_execution(chain, claim.execution_id)):
+        event = logged.event
+        if isinstance(event, PhaseStarted) and event.phase_index == claim.phase_index:
+            header = await require_block(chain, logged.block)
+            if header.timestamp <= time <= event.deadline:
+                return DatedBlock(header.number, header.timestamp)
+    return None
+
+
+async def with_orphaned_block(
+    chain: Chain, signed: SignedValue, cited: Block, child: Block | None = None
+) -> SignedValue:
     """Return the value with the block that its signers cite, which excuses them.
 
     Raises ChainError, or RefusedError unless the block is orphaned and the tick could have read it.
@@ -61,4 +83,18 @@ async def with_orphaned_block(chain: Chain, signed: SignedValue, cited: Block) -
             f"The orphaned block has the timestamp {cited.timestamp}, but the tick read a block from {earliest} to "
             f"{latest}.",
         )
+    if isinstance(found, TickBlock):
+        if found.child_hash:
+            _require_child(cited, child, found.read_time)
+    elif plan.depth:
+        _require_child(cited, child, claim.time - read_delay_s(plan.depth))
     return replace(signed, orphaned_block=cited.hash)
+
+
+def _require_child(cited: Block, child: Block | None, read_time: int) -> None:
+    if child is None or child.parent_hash != cited.hash or child.timestamp <= read_time:
+        raise RefusedError(
+            Reason.EVIDENCE_VOID,
+            f"An honest agent reads block {cited.number} only if it has a child with a timestamp after {read_time}. "
+            "Pass that child as --orphaned-child: the signers find it with `hourglass journal show --read-time`.",
+        )

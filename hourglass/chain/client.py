@@ -139,9 +139,7 @@ class EvmChain:
             if config.eigenlayer is not None:
                 from hourglass.chain.tables.core_chain import configured_table_reader
 
-                tables = await configured_table_reader(
-                    config.eigenlayer, calls, config.request_timeout_s, stack
-                )
+                tables = await configured_table_reader(config.eigenlayer, calls, config, stack)
             chain = cls(rpc, calls.chain_id, address, machine, tables, aggregator_urls)
             chain.head_notifier, chain.max_lag = create_head_notifier(config), config.max_lag
             stack.push_async_callback(chain.head_notifier.close)

@@ -37,6 +37,8 @@ class TickBlock:
     """The time whose state the tick reads."""
     until: ChainTime
     """The first time for which a tick would read a later block."""
+    child_hash: bytes = b""
+    """The hash of the child that proves the choice. It is empty for the start block, which needs no proof."""
 
 
 class _Headers:
@@ -98,6 +100,6 @@ class TickBlockFinder:
             child = await self._headers.block(number, FRESH_S)
             header = await self._headers.block(BlockNumber(number - 1))
             if child.parent_hash == header.hash and header.timestamp <= time < child.timestamp:
-                return TickBlock(header, time, child.timestamp)
+                return TickBlock(header, time, child.timestamp, child.hash)
             self._headers.known.clear()
         raise ChainError(Reason.BLOCK_REPLACED, f"A reorg replaced block {number} during the search.")

@@ -25,6 +25,11 @@ DEPTH_FEATURE = "depth"
 """The entry in an aggregator's `features` that shows that its alarm backoff allows for a depth."""
 
 
+def allows_depth(is_stream: bool, until: bool) -> bool:
+    """Return False for a stream without `until`, whose consumers judge a value's age by its signed time."""
+    return until or not is_stream
+
+
 def with_depth(reducer: str, depth: int, where: str) -> str:
     """Return the reducer's name, preceded by the marker unless the depth is 0. Raises DefinitionError."""
     if type(depth) is not int or not 0 <= depth <= MAX_DEPTH:

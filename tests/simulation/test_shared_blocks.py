@@ -94,15 +94,49 @@ def test_only_an_orphaned_block_that_fits_the_tick_excuses_its_signers(depth: in
 
         orphan = replace(short, hash=b"\x0f" * 32)
         assert signed.excuse is None
-        assert orphan.hash.hex() in (await with_orphaned_block(chain, signed, orphan)).excuse
+        child = replace(await chain.block(short.number + 1), hash=b"\x0e" * 32, parent_hash=orphan.hash)
+        excused = await with_orphaned_block(chain, signed, orphan, child if depth else None)
+        assert f"claim to have read block 0x{orphan.hash.hex()}" in excused.excuse
+        if depth:
+            for no_proof in (
+                None,
+                replace(child, parent_hash=short.hash),
+                replace(child, timestamp=shown.read_time),
+            ):
+                with pytest.raises(RefusedError, match="--orphaned-child"):
+                    await with_orphaned_block(chain, signed, orphan, no_proof)
+            early = replace(signed, claim=replace(claim, time=view.started_at + 24))
+            start = replace(await chain.block(view.started_block), hash=orphan.hash)
+            assert (await with_orphaned_block(chain, early, start)).excuse
         for unfit in (
             short,
             *(replace(orphan, timestamp=claim.time + off) for off in ((-97, -35) if depth else (-61, 13))),
         ):
             with pytest.raises(RefusedError):
-                await with_orphaned_block(chain, signed, unfit)
+                await with_orphaned_block(chain, signed, unfit, child)
 
     watch(lambda time: time >= 24, 0, script=judge, depth=depth)
+
+
+def test_an_arbiter_finds_the_block_of_a_tick_of_an_earlier_attempt() -> None:
+    workflow = Workflow("retried")
+
+    @workflow.continuous(**QUORUM, interval="24s", updates=3, timeout="2m", attempts=2, depth=3)
+    async def check(ctx: Context) -> int:
+        return 1
+
+    async def judge(run: Run) -> None:
+        await asyncio.sleep(30)
+        chain, execution = MemoryChain(run.network.ledger), run.executions[0].execution_id
+        first, phase = await chain.phase(execution, 0), workflow.compile().phases[0]
+        await asyncio.sleep(170)
+        assert (await chain.phase(execution, 0)).attempt > first.attempt
+        claim = Claim(Kind.ALARM, execution, 0, b"", SET, 6_667, b"", phase, time=first.started_at + 48)
+        assert (await find_tick_block(chain, claim)).header.number == first.started_block + 1
+        for time in (0, first.started_at - 1, first.deadline + 1):
+            assert "outside" in await find_tick_block(chain, replace(claim, time=time))
+
+    simulate(workflow, 0, judge, lags=[20] * 5)  # No agent sees the first attempt, so it times out.
 
 
 @on_virtual_time

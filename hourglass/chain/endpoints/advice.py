@@ -13,6 +13,15 @@ Advise = Callable[[Reason], str]
 """A function that returns the remedy for a reason code on a specific chain."""
 
 
+def archive_advice(reason: Reason) -> str:
+    """Return the remedy for an error of the endpoints in `chain.eigenlayer`."""
+    if reason is Reason.RATE_LIMITED:
+        return (
+            "Raise the rate limit with the provider of `chain.eigenlayer.rpc_url`, or use another provider."
+        )
+    return reason.advice.replace("`chain.rpc_url`", "`chain.eigenlayer.rpc_url`")
+
+
 @contextmanager
 def with_error_advice(advise: Advise) -> Iterator[None]:
     """Replace the default remedy of any ChainError raised inside the `with` block."""

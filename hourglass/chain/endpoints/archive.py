@@ -1,12 +1,33 @@
 """Repeats a read on an archive endpoint if the chain's usual endpoints have pruned the block's state."""
 
-from dataclasses import dataclass, replace
+import asyncio
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, RESPONSE_TOO_LONG
+from hourglass.chain.endpoints.advice import archive_advice
+from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, RESPONSE_TOO_LONG, is_missing_block_error
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError, isolated
+from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
-from hourglass.reasons import Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
+
+NAME = "The archive in `chain.eigenlayer.rpc_url`"
+RECENT_BLOCKS = 64
+"""The age up to which an unknown block means lag. Some providers use the same words for pruned state."""
+BACKOFF_S = 10.0
+"""The pause after an outage. It is shorter than a handler's retries, so a read that needs the archive gets a turn."""
+HUNG_S = 2.0
+"""A request that is cancelled after this long counts as an outage, because a tick may end before the timeout."""
+
+
+@dataclass(slots=True)
+class _ArchiveHealth:
+    is_other_chain: bool = False
+    retry_at: float = float("-inf")
+    reason: Reason = Reason.CHAIN_UNREACHABLE
+
+    def back_off(self, reason: Reason) -> None:
+        self.reason, self.retry_at = reason, loop_time() + BACKOFF_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,6 +37,7 @@ class ArchiveFallback:
     rpc: RpcConnection
     archive: RpcConnection
     """A pool, which verifies the chain ID before it sends a read."""
+    _health: _ArchiveHealth = field(default_factory=_ArchiveHealth, compare=False)
 
     @property
     def url(self) -> str:
@@ -35,16 +57,46 @@ class ArchiveFallback:
                 len(parameters) > 1 and isinstance(parameters[-1], dict) and "blockHash" in parameters[-1]
             )
             # Providers word missing state in many ways, so only failures of the call itself are excluded.
-            has_run = refusal.is_revert or any(
-                text in str(refusal).lower() for text in (*OUT_OF_GAS, RESPONSE_TOO_LONG)
-            )
-            if has_run or not is_by_hash:
+            if _has_run(refusal) or not is_by_hash or self._health.is_other_chain:
                 raise
-            archive = isolated(self.archive)
+            if is_missing_block_error(str(refusal)) and not await self._is_old(parameters[-1]["blockHash"]):
+                raise  # The caller retries, and the endpoint will have caught up.
             try:
-                await archive.request("eth_chainId")
-                return await archive.request(method, *parameters)
+                return await self._request_archive(method, *parameters)
             except ChainError as error:
                 if error.reason is Reason.WRONG_CHAIN:  # The stake is on another chain.
+                    self._health.is_other_chain = True
                     raise refusal from None
+                error.detail, error.advice = f"{NAME}: {error.detail}", archive_advice(error.reason)
                 raise
+
+    async def _is_old(self, block_hash: str) -> bool:
+        try:
+            number = int((await self.rpc.request("eth_getBlockByHash", block_hash, False))["number"], 16)
+            return int(await self.rpc.request("eth_blockNumber"), 16) - number > RECENT_BLOCKS
+        except (RpcRefusedError, LookupError, TypeError, ValueError):
+            return False
+
+    async def _request_archive(self, method: str, *parameters: Any) -> Any:
+        archive, health, began = isolated(self.archive), self._health, loop_time()
+        if began < health.retry_at:
+            raise ChainError(health.reason, f"a request failed in the last {BACKOFF_S:g} s.")
+        try:
+            await archive.request("eth_chainId")
+            return await archive.request(method, *parameters)
+        except RpcRefusedError as refusal:
+            if not _has_run(refusal):
+                refusal.args = (f"{NAME}: {refusal}",)
+            raise
+        except ChainError as error:
+            if error.reason in RETRYABLE_RPC_REASONS:
+                health.back_off(error.reason)
+            raise
+        except asyncio.CancelledError:
+            if loop_time() - began >= HUNG_S:
+                health.back_off(Reason.CHAIN_UNREACHABLE)
+            raise
+
+
+def _has_run(refusal: RpcRefusedError) -> bool:
+    return refusal.is_revert or any(text in str(refusal).lower() for text in (*OUT_OF_GAS, RESPONSE_TOO_LONG))

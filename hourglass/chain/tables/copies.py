@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 
 from hourglass.bls.curve import G1Point, G2Point
@@ -18,7 +19,7 @@ from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.common.keccak import keccak
 from hourglass.errors import PointError
-from hourglass.runtime.http_fetch import Request, fetch_on_loop
+from hourglass.runtime.http_fetch import HttpStatusError, Request, fetch_on_loop
 from hourglass.runtime.user_cache import cache_folder
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -35,6 +36,7 @@ MAX_COPY_BYTES = 4 * 2**20
 MAX_CACHED_COPIES = 64
 CONNECT_TIMEOUT_S, FETCH_TIMEOUT_S = 2.0, 15.0
 """An aggregator may have to rebuild the table before it responds."""
+PROBE_TIMEOUT_S = 3.0
 
 LoadCopy = Callable[[], Awaitable[bytes]]
 """A function that returns an encoded copy. Raises OSError."""
@@ -79,6 +81,16 @@ def _parse_weight(text: str) -> StakeWeight:
     if not 0 <= (weight := int(text, 10)) < 256**WORD_BYTES:
         raise ValueError("a weight must be a uint256")
     return StakeWeight(weight)
+
+
+async def serves_copies(aggregator_url: str) -> bool:
+    """Return True if the aggregator has the route. The route rejects timestamp 0, where release 0.7.0 returns 404."""
+    path = ROUTE.format(avs=Address(bytes(ADDRESS_BYTES)), number=0, timestamp=0)
+    try:
+        await fetch_on_loop(Request(aggregator_url + path), CONNECT_TIMEOUT_S, PROBE_TIMEOUT_S)
+    except OSError as error:
+        return isinstance(error, HttpStatusError) and error.status == HTTPStatus.BAD_REQUEST
+    return False
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,13 +1,14 @@
 """Detects EigenLayer's verifier, and connects to EigenLayer's core contracts to rebuild operator tables."""
 
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig
-from hourglass.chain.endpoints.advice import ErrorAdviceRpc
+from hourglass.chain.endpoints.advice import ErrorAdviceRpc, archive_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.tables.eigenlayer import (
     CORE_CONTRACTS,
     EigenLayerTables,
@@ -17,7 +18,7 @@ from hourglass.chain.tables.eigenlayer import (
 from hourglass.chain.tables.roots import read_root_validity
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, ConfigError, RevertedError
-from hourglass.reasons import Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, ReferenceTimestamp
 
 UNKNOWN_CHAIN = 1
@@ -25,6 +26,8 @@ UNKNOWN_CHAIN = 1
 
 The settings do not specify that ID, and a connection to a single endpoint does not need it.
 """
+FALLBACK_S = 60.0
+"""Seconds for which the main endpoints replace a failed archive, so that not every key lookup waits for a timeout."""
 SETTING_ADVICE = (
     "Set `chain.eigenlayer.rpc_url` to an archive endpoint of Ethereum, or of Sepolia for a test network. "
     "For a private deployment of EigenLayer, set `key_registrar` and `cross_chain_registry` in `chain.eigenlayer`."
@@ -91,7 +94,7 @@ async def open_core_endpoint(
         return None
     if connection.fallback_rpc_urls:
         connection = connection.model_copy(update={"chain_id": await _first_chain_id(connection)})
-    return ErrorAdviceRpc(await open_endpoints(connection, stack), _core_error_advice)
+    return ErrorAdviceRpc(await open_endpoints(connection, stack), archive_advice)
 
 
 async def _first_chain_id(connection: ConnectionConfig) -> ChainId:
@@ -100,26 +103,62 @@ async def _first_chain_id(connection: ConnectionConfig) -> ChainId:
     for endpoint in connection.endpoints:
         async with open_endpoint(endpoint, connection.request_timeout_s) as rpc:
             try:
-                return await chain_id_of(ErrorAdviceRpc(rpc, _core_error_advice))
+                return await chain_id_of(ErrorAdviceRpc(rpc, archive_advice))
             except ChainError as error:
                 failures.append(error)
     raise failures[0]
 
 
 async def configured_table_reader(
-    config: EigenLayerConfig, calls: ContractCalls, timeout_s: float, stack: AsyncExitStack
+    config: EigenLayerConfig, calls: ContractCalls, source: ConnectionConfig, stack: AsyncExitStack
 ) -> EigenLayerTables:
-    """Return the operator table reader configured by `chain.eigenlayer`. Raises ConfigError or ChainError."""
-    core = replace(calls, rpc=await open_core_endpoint(config, timeout_s, stack) or calls.rpc)
-    return open_table_reader(config, await chain_id_of(core.rpc), partial(_call_core_contract, core))
+    """Return the operator table reader configured by `chain.eigenlayer`. Raises ConfigError or ChainError.
+
+    `calls` uses the endpoints of `source`.
+    """
+    archive = config.to_connection_config(calls.chain_id, source.request_timeout_s)
+    may_fall_back = archive is not None and source.quorum >= archive.quorum
+    try:
+        rpc = await open_core_endpoint(config, source.request_timeout_s, stack) or calls.rpc
+        chain_id = await chain_id_of(rpc)
+    except ChainError as error:
+        is_outage = error.reason in RETRYABLE_RPC_REASONS
+        if not (archive and may_fall_back and is_outage and _holds_stake(calls.chain_id, config)):
+            raise
+        # The pool verifies the chain ID once the archive is back.
+        pool = await open_endpoints(archive, stack, lazy=True, always_pooled=True)
+        rpc, chain_id = ErrorAdviceRpc(pool, archive_advice), calls.chain_id
+    core = replace(calls, rpc=rpc)
+    if may_fall_back and chain_id == calls.chain_id:
+        return open_table_reader(config, chain_id, _CoreWithFallback(core, calls).call)
+    return open_table_reader(config, chain_id, partial(_call_core_contract, core))
 
 
-def _core_error_advice(reason: Reason) -> str:
-    if reason is Reason.RATE_LIMITED:
-        return (
-            "Raise the rate limit with the provider of `chain.eigenlayer.rpc_url`, or use another provider."
-        )
-    return reason.advice.replace("`chain.rpc_url`", "`chain.eigenlayer.rpc_url`")
+def _holds_stake(chain_id: ChainId, config: EigenLayerConfig) -> bool:
+    """Return True if the settings alone show that the core contracts are on this chain."""
+    known, registrar = CORE_CONTRACTS.get(chain_id), config.key_registrar
+    return known is not None and (registrar is None or Address.parse(registrar) == known.key_registrar)
+
+
+@dataclass(slots=True)
+class _CoreWithFallback:
+    """Reads the latest block from the main endpoints while the archive is down or rate-limited."""
+
+    archive: ContractCalls
+    main: ContractCalls
+    _retry_at: float = float("-inf")
+
+    async def call(self, to: Address, data: bytes, block: BlockNumber | None) -> bytes:
+        if block is not None or loop_time() >= self._retry_at:
+            try:
+                return await _call_core_contract(self.archive, to, data, block)
+            except ChainError as error:
+                if error.reason not in RETRYABLE_RPC_REASONS:
+                    raise
+                self._retry_at = loop_time() + FALLBACK_S
+                if block is not None:
+                    raise
+        return await _call_core_contract(self.main, to, data, None)
 
 
 async def _call_core_contract(

@@ -10,7 +10,7 @@
 A member without a key therefore shifts all later indices. Everything is read at one block, so later changes to stake,
 keys or membership have no effect.
 
-If the endpoint has pruned that block, the latest state is tried, and then each copy (`copies.py`). The root commits to
+If that block's state cannot be read, the latest state is tried, and then each copy (`copies.py`). The root commits to
 the order, the G1 keys and the weights. A pairing ties each G2 key to its G1 key. Addresses always come from the key
 registrar, which never forgets or reassigns a key's operator.
 """
@@ -136,7 +136,9 @@ class EigenLayerTables:
             table = wanted.verify(
                 await self._read_operators(operator_set, block, await self._read_weights(operator_set, block))
             )
-        except MissingStateError as cause:
+        except ChainError as cause:
+            if not isinstance(cause, MissingStateError) and cause.reason not in RETRYABLE_RPC_REASONS:
+                raise
             table = await self._read_without_archive(wanted, copies, cause)
         await asyncio.to_thread(copies.save, table)
         return table
@@ -161,10 +163,8 @@ class EigenLayerTables:
                 )
             except (OSError, ValueError) as error:
                 outcomes.append(f"{name} ({error})")
-        failure = ChainError(
-            Reason.TABLE_UNAVAILABLE, f"{cause.detail.rstrip('.')}. Also tried: {', '.join(outcomes)}."
-        )
-        failure.advice = ARCHIVE_ADVICE
+        failure = ChainError(cause.reason, f"{cause.detail.rstrip('.')}. Also tried: {', '.join(outcomes)}.")
+        failure.advice = ARCHIVE_ADVICE if isinstance(cause, MissingStateError) else cause.advice
         raise failure from cause
 
     async def _rebuild_at_head(self, wanted: "_Commitment") -> OperatorTable:

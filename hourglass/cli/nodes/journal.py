@@ -100,7 +100,12 @@ def import_(journal: JournalPath, file: InterchangeFile, output: Output = Format
 
 def _show_blocks(path: Path, time: int, output: Format) -> None:
     rows = [
-        {"block": block.number, "hash": "0x" + block.hash.hex(), "time": format_timestamp(block.time)}
+        {
+            "block": block.number,
+            "hash": "0x" + block.hash.hex(),
+            "child": "0x" + block.child.hex() if block.child else None,
+            "time": format_timestamp(block.time),
+        }
         for block in read_logged_blocks(path, time)
     ]
     print_rows(output, "Blocks" if rows else "The log has no block for this time.", rows)

@@ -141,8 +141,15 @@ async def signers(
         str | None,
         typer.Option(
             metavar="HASH",
-            help="For a tick or an alarm: the block that its signers say they read. It excuses them if a reorg has "
-            "removed it, and if its time fits the tick.",
+            help="For a tick or an alarm: the block that its signers claim to have read. It excuses them if a reorg "
+            "has removed it, and if its time fits the tick.",
+        ),
+    ] = None,
+    orphaned_child: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HASH",
+            help="The child of --orphaned-block. A tick with a `depth` needs it, unless it read the start block.",
         ),
     ] = None,
     accuse: Annotated[
@@ -169,7 +176,13 @@ async def signers(
     signed = _select(found, submission, message_hash)
     source = await context.chain()
     if orphaned_block is not None:
-        signed = await with_orphaned_block(source, signed, await _read_cited_block(source, orphaned_block))
+        cited = await _read_cited_block(source, "--orphaned-block", orphaned_block)
+        child = (
+            await _read_cited_block(source, "--orphaned-child", orphaned_child) if orphaned_child else None
+        )
+        signed = await with_orphaned_block(source, signed, cited, child)
+    elif orphaned_child is not None:
+        raise invalid_config_error("--orphaned-child needs its parent: also pass --orphaned-block.")
     claim, table = signed.claim, signed.table
     slashed = await SlashedSet.open(context, claim.operator_set)
     citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
@@ -328,9 +341,9 @@ def _block_fields(found: TickBlock | str | None) -> dict[str, Any]:
     return {"block": header.number, "block hash": "0x" + header.hash.hex(), "read time": found.read_time}
 
 
-async def _read_cited_block(chain: EvmChain, text: str) -> Block:
+async def _read_cited_block(chain: EvmChain, option: str, text: str) -> Block:
     if (raw := try_decode_hex(text)) is None or len(raw) != WORD_BYTES:
-        raise invalid_config_error(f"--orphaned-block is {text!r}: pass a block hash of {WORD_BYTES} bytes.")
+        raise invalid_config_error(f"{option} is {text!r}: pass a block hash of {WORD_BYTES} bytes.")
     if (block := await chain.block_by_hash(raw)) is None:
         raise invalid_config_error(
             f"The endpoint has no block {text}. Nodes soon discard orphaned blocks, so this does not refute the "

@@ -17,7 +17,9 @@ from hourglass.errors import ConfigError
 
 
 def block_at(time: int, fork: int = 1) -> TickBlock:
-    return TickBlock(Block(time // 12, bytes([fork]) * 32, bytes(32), time), time, time + 12)
+    return TickBlock(
+        Block(time // 12, bytes([fork]) * 32, bytes(32), time), time, time + 12, bytes([fork + 2]) * 32
+    )
 
 
 async def test_both_forks_survive_restarts_and_are_shown_while_the_agent_runs(tmp_path: Path) -> None:
@@ -28,6 +30,7 @@ async def test_both_forks_survive_restarts_and_are_shown_while_the_agent_runs(tm
         shown = CliRunner().invoke(app, ["show", str(journal), "--read-time", "120", "--output", "json"])
     rows = [(row["block"], row["hash"]) for row in json.loads(shown.stdout)]
     assert rows == [(10, "0x" + "01" * 32), (10, "0x" + "02" * 32)]
+    assert [row["child"] for row in json.loads(shown.stdout)] == ["0x" + "03" * 32, "0x" + "04" * 32]
 
 
 async def test_blocks_are_kept_as_long_as_signatures(tmp_path: Path) -> None:

@@ -9,7 +9,10 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
 from nats.aio.client import ServerVersion
+from unit.chain.test_table_copies import aggregator
 from waiting import on_virtual_time
 
 from agent.chain_reads import ChainReads
@@ -24,6 +27,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EndpointConfig
 from hourglass.chain.endpoints import opening
+from hourglass.chain.endpoints.archive import BACKOFF_S, ArchiveFallback
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.history_probes import keeps_state
@@ -120,6 +124,68 @@ async def test_a_handler_reads_pruned_state_only_from_an_equally_trusted_archive
     assert outcome == expected
 
 
+@dataclass
+class RefusingOnce(Node):
+    message: str = "header for hash not found"
+
+    async def request(self, method: str, *parameters: Any) -> Any:
+        if method == "eth_getBalance" and (message := self.message):
+            self.message = ""
+            raise RpcRefusedError({"code": -32000, "message": message})
+        return await super().request(method, *parameters)
+
+
+@dataclass
+class Failing(Node):
+    reason: Reason = Reason.CHAIN_UNREACHABLE
+    delay_s: int = 0
+    requests: int = 0
+
+    async def request(self, method: str, *parameters: Any) -> Any:
+        self.requests += 1
+        await asyncio.sleep(self.delay_s)
+        raise ChainError(self.reason, self.url)
+
+
+async def read_balance(rpc: RpcConnection, age: int = 0) -> int:
+    point = ReadPoint(client(rpc), ReadBlock(HEAD - age, 12 * (HEAD - age)))
+    return await ChainReads(point, loop_time() + 6).balance(ACCOUNT)
+
+
+@on_virtual_time
+async def test_an_unknown_block_goes_to_the_archive_only_if_it_is_old() -> None:
+    hung = Failing(ARCHIVE.url, delay_s=10)
+    assert await read_balance(ArchiveFallback(RefusingOnce(FULL.url), hung)) == BALANCE
+    assert hung.requests == 0
+    assert await read_balance(ArchiveFallback(RefusingOnce(FULL.url), ARCHIVE), 200) == BALANCE
+
+
+@pytest.mark.parametrize(
+    ("reason", "delay_s"),
+    [(Reason.CHAIN_UNREACHABLE, 0), (Reason.CHAIN_UNREACHABLE, 10), (Reason.RATE_LIMITED, 0)],
+)
+@on_virtual_time
+async def test_a_failed_archive_is_skipped_for_a_while(reason: Reason, delay_s: int) -> None:
+    primary, archive = RefusingOnce(FULL.url), Failing(ARCHIVE.url, reason=reason, delay_s=delay_s)
+    rpc = ArchiveFallback(primary, archive)
+    for requests in (1, 2):
+        with pytest.raises(ChainReadError, match="in time" if delay_s else r"chain\.eigenlayer\.rpc_url"):
+            await read_balance(rpc, 200)
+        primary.message = "internal error"
+        assert (await read_balance(rpc), archive.requests) == (BALANCE, requests)
+        await asyncio.sleep(BACKOFF_S)
+
+
+@on_virtual_time
+async def test_an_archive_of_another_chain_is_asked_once() -> None:
+    rpc = ArchiveFallback(FULL, archive := Failing(ARCHIVE.url, reason=Reason.WRONG_CHAIN))
+    for _ in range(2):
+        with pytest.raises(ChainReadError, match="not available"):
+            await read_balance(rpc, 200)
+        await asyncio.sleep(BACKOFF_S)
+    assert archive.requests == 1
+
+
 @pytest.mark.parametrize("role", Role)
 async def test_each_role_is_warned_of_the_history_that_it_lacks(role: Role) -> None:
     async def reasons(source: EvmChain, **more: Any) -> list[Reason]:
@@ -129,7 +195,11 @@ async def test_each_role_is_warned_of_the_history_that_it_lacks(role: Role) -> N
 
     assert await reasons(client(FULL)) == ([] if role is Role.guardian else [Reason.TABLE_UNAVAILABLE])
     assert await reasons(client(FULL), **WITH_ARCHIVE) == []
-    assert await reasons(client(FULL, "http://127.0.0.1:6")) == []
+    async with aggregator() as current, TestServer(web.Application()) as server:
+        old = str(server.make_url(""))
+        assert await reasons(client(FULL, old, current)) == []
+        assert await reasons(client(FULL, old)) == await reasons(client(FULL))
+    assert await reasons(client(FULL, current)) == await reasons(client(FULL))
     assert await reasons(client(replace(ARCHIVE, log_range=10))) == [Reason.ENDPOINT_REFUSED]
     (warning,) = await EndpointNeeds(role, client(replace(FULL, is_down=True)), settings(FULL)).list_warnings(
         ()

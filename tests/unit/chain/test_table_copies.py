@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -19,10 +19,12 @@ from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ConnectionConfig, EigenLayerConfig
+from hourglass.chain.endpoints import opening
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.tables.copies import MAX_CACHED_COPIES, ROUTE, TableCopies, encode_copy
-from hourglass.chain.tables.core_chain import default_table_reader
-from hourglass.chain.tables.eigenlayer import MAINNET
+from hourglass.chain.tables.core_chain import configured_table_reader, default_table_reader
+from hourglass.chain.tables.eigenlayer import MAINNET, SEPOLIA
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.errors import ChainError
 from hourglass.operations.releases.readiness import read_quorums
@@ -181,6 +183,48 @@ async def test_a_restarted_node_uses_its_cache_and_replaces_a_damaged_file(tmp_p
     async with aggregator() as url:
         assert await Endpoint().connect(url).operator_table(SET, TIME) == TABLE
     assert file.read_bytes() == encode_copy(TABLE)
+
+
+@dataclass
+class FailingArchive:
+    reason: Reason
+    chain_id: int | None
+    """None if the archive is already down when the node starts."""
+    url: str = "http://127.0.0.1:2"
+
+    async def request(self, method: str, *_: Any) -> str:
+        if method == "eth_chainId" and self.chain_id:
+            return hex(self.chain_id)
+        raise ChainError(self.reason, self.url)
+
+
+@pytest.mark.parametrize("reason", [Reason.CHAIN_UNREACHABLE, Reason.RATE_LIMITED])
+@pytest.mark.parametrize(
+    ("chain_id", "quorum", "is_read"),
+    [(MAINNET, 1, True), (None, 1, True), (SEPOLIA, 1, False), (MAINNET, 2, False), (None, 2, False)],
+)
+async def test_the_cache_covers_an_archive_outage_only_with_equally_trusted_endpoints(
+    reason: Reason, chain_id: int | None, quorum: int, is_read: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    archive, chain = FailingArchive(reason, chain_id), Endpoint().connect()
+    monkeypatch.setattr(opening, "open_endpoint", lambda *_: nullcontext(archive))
+    monkeypatch.setattr("hourglass.chain.tables.core_chain.open_endpoint", opening.open_endpoint)
+    config = EigenLayerConfig(
+        rpc_url=archive.url, fallback_rpc_urls=["http://127.0.0.1:3"] * (quorum - 1), quorum=quorum
+    )
+    source = ConnectionConfig(rpc_url=Endpoint.url, chain_id=MAINNET)
+
+    async def restart_and_read() -> object:
+        async with AsyncExitStack() as stack:
+            tables = await configured_table_reader(config, chain._calls, source, stack)
+            return await replace(chain, eigenlayer=tables).operator_table(SET, TIME)
+
+    names_setting = partial(pytest.raises, ChainError, match=r"chain\.eigenlayer\.rpc_url")
+    with names_setting():
+        await restart_and_read()
+    await Endpoint(is_archive=True).connect().operator_table(SET, TIME)
+    with nullcontext() if is_read else names_setting():
+        assert await restart_and_read() == TABLE
 
 
 def test_the_cache_is_bounded(tmp_path: Path) -> None:

@@ -1,12 +1,13 @@
 """The `depth` option, its marker in the definition, and the advice to set it."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from agent.performers.reducing import apply_builtin_reducer
 from hourglass import Context, Workflow, identical
-from hourglass.errors import DefinitionError
+from hourglass.errors import DefinitionError, HandlerError
 from hourglass.workflow import abi
 from hourglass.workflow.definition_warnings import find_definition_warnings
 from hourglass.workflow.release import with_release
@@ -36,7 +37,7 @@ def test_the_marker_follows_all_that_deployed_policies_read(options: dict[str, i
     assert phase.metadata == abi.encode(["uint256", "uint256", "string"], [60, 1, name])
 
 
-@pytest.mark.parametrize("options", [{}, {"keep": "latest"}, {"until": True, "tolerance": "1%"}])
+@pytest.mark.parametrize("options", [{}, {"until": True, "tolerance": "1%"}])
 def test_a_release_keeps_the_depth_and_a_replay_finds_the_reducer(options: dict[str, Any]) -> None:
     definition, seven = workflow(depth=16, **options).compile(), abi.encode(["int256"], [7])
     released = with_release(definition, bytes(32))
@@ -58,9 +59,26 @@ def test_an_invalid_depth_is_rejected(depth: object) -> None:
         ({"tolerance": "exact", "depth": 1}, False),
         ({"tolerance": "exact", "handler": reads_nothing}, False),
         ({"tolerance": "1%"}, False),
+        ({"tolerance": "exact", "keep": "latest"}, False),
+        ({"tolerance": "exact", "until": True}, True),
     ],
 )
 def test_exact_ticks_that_read_their_heads_get_a_warning(options: dict[str, Any], is_advised: bool) -> None:
     built = workflow(**options)
     rules = {finding.rule for finding in find_definition_warnings(built, built.compile())}
     assert ("unshared_block" in rules) is is_advised
+
+
+@pytest.mark.parametrize("options", [{}, {"tolerance": "exact"}, {"sign_definition": True}])
+def test_a_stream_cannot_sign_old_state_under_a_fresh_time(options: dict[str, Any]) -> None:
+    with pytest.raises(DefinitionError, match="without `until` cannot have a `depth`"):
+        workflow(keep="latest", depth=3, **options)
+
+
+def test_an_agent_refuses_a_hand_encoded_stream_with_a_depth() -> None:
+    name = "keep=latest block_depth=3 stake_weighted_median"
+    (phase,) = workflow(keep="latest").compile().phases
+    phase = replace(phase, metadata=abi.encode(["uint256", "uint256", "string"], [60, 1, name]))
+    assert depth_of(phase) == 0
+    with pytest.raises(HandlerError, match="block_depth=3"):
+        apply_builtin_reducer(phase, [(TickValue(False, bytes(32)).encode(), 1)])
