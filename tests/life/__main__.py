@@ -9,9 +9,11 @@ import sys
 import time
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor, as_completed
+from contextlib import nullcontext
 
 from hourglass.cli.common.signals import GC_THRESHOLDS
 from life.events import run_life
+from life.old_faults import OLD_FAULTS
 from life.services import SERVICES
 
 COLUMNS = ("lives", "due", "on time", "held up", "late", "missed", "unwanted", "unannounced", "false alerts")
@@ -26,7 +28,8 @@ def write(line):
 def run(template, seed, options):
     gc.set_threshold(*GC_THRESHOLDS)
     began = time.process_time()
-    verdict = run_life(template, seed, options.days, trace=write if options.trace else None)
+    with OLD_FAULTS.get(options.put_back, nullcontext)():
+        verdict = run_life(template, seed, options.days, trace=write if options.trace else None)
     verdict.counts.update({"lives": 1, "CPU s": round(time.process_time() - began)})
     return template, seed, verdict
 
@@ -41,6 +44,7 @@ def main() -> int:
     parser.add_argument(
         "--trace", action="store_true", help="print events, blocks, alerts and the nodes' logs"
     )
+    parser.add_argument("--put-back", choices=OLD_FAULTS, help="run with a fault of release 0.7.0")
     options = parser.parse_args()
     if unknown := set(options.templates) - SERVICES.keys():
         parser.error(f"there is no template {min(unknown)}; choose from {', '.join(SERVICES)}")

@@ -1,0 +1,52 @@
+"""Puts three faults of release 0.7.0 back, to show that a seeded life finds each without a scenario for it."""
+
+from contextlib import contextmanager
+from dataclasses import replace
+from unittest.mock import AsyncMock, patch
+
+from agent.signing_times import earliest_slot_time
+from hourglass.certificate.table_rule import TableLimits
+from hourglass.extensions.schedules.contracts.budget import START_GAS
+from life.feed import Feed
+from life.launch import DAY
+
+
+@contextmanager
+def signatures_dated_from_the_start():
+    def slot_time(slot, snapshot):
+        time = earliest_slot_time(slot, snapshot)
+        return time if slot.tick else min(time, snapshot.view.started_at)
+
+    with (
+        patch("agent.verification.pipeline.earliest_slot_time", slot_time),
+        patch("agent.verification.pipeline.earliest_inputs_time", lambda *_: 0),
+        patch("agent.signer.signer.Signer.defer", lambda *_: None),
+    ):
+        yield
+
+
+def limit_of_eight_starts():
+    def limit(_definition, _timing, deposit_wei, fee_wei, gas_price_wei):
+        return max(deposit_wei // 10, min(8 * (fee_wei + START_GAS * gas_price_wei), deposit_wei))
+
+    return patch("life.author.default_daily_limit", limit)
+
+
+@contextmanager
+def feed_limits_that_no_node_reads():
+    def feed(*arguments):
+        return replace(Feed(*arguments), table_overlap_s=8 * DAY, max_table_age_s=10 * DAY)
+
+    unread = AsyncMock(return_value=TableLimits())
+    with (
+        patch("life.services.Feed", feed),
+        patch("hourglass.extensions.delivery.jobs.stream_feeds.read_table_limits", unread),
+    ):
+        yield
+
+
+OLD_FAULTS = {
+    "reboots": signatures_dated_from_the_start,
+    "daily-limit": limit_of_eight_starts,
+    "feed-limits": feed_limits_that_no_node_reads,
+}
