@@ -7,7 +7,7 @@ from itertools import islice
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.pacing import START_BLOCKS
-from aggregator.attempt.quorum_health import is_blocked_by_watermarks
+from aggregator.attempt.quorum_health import lacks_waiting_quorum
 from aggregator.attempt.timings import Step
 from aggregator.metrics import AT_RISK, INBOX, MIN_PHASE_SAMPLES, OPEN, MonitoredAttempt
 from hourglass.certificate.certification import AnyTable
@@ -81,7 +81,7 @@ def _is_at_risk(attempt: MonitoredAttempt, longest: Callable[[PhaseDefinition], 
     if terms.plan.ticks or terms.is_speculative or session.decision is not None:
         return False
     if terms.awaits_condition:
-        return is_blocked_by_watermarks(session, attempt.answers)
+        return lacks_waiting_quorum(session, attempt.answers, attempt.steps.at.get(Step.OPENED, 0.0))
     if session.chain_time - terms.started_at > terms.duration_s / 2:
         return True
     # Operators wait for confirmations. Earlier times may omit that wait, because a backup opens its session late.

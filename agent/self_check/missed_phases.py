@@ -146,9 +146,8 @@ def _counts_as_miss(reason: Reason, is_release: bool) -> bool:
     # A release can end its own process. The check `workers` finds the crashes that the host causes.
     if is_release and (reason.fault in (Fault.AUTHOR, Fault.WORLD) or reason is Reason.PERFORMER_CRASHED):
         return False
-    return reason is Reason.NOT_A_MEMBER or (
-        reason.fault in COUNTED_FAULTS and reason not in TRANSIENT_REASONS
-    )
+    # NOT_A_MEMBER does not count: streams keep an earlier table for days, and the check `operator sets` has the latest.
+    return reason.fault in COUNTED_FAULTS and reason not in TRANSIENT_REASONS
 
 
 def _decode_attempt(log: ChainLog) -> PhaseAttempt:

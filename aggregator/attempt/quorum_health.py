@@ -60,12 +60,21 @@ def is_quorum_failing(session: PhaseSession, answers: ResponseTimes, opened_at: 
     return not any(collector.is_quorum(terms.table.weight_of(camp | undecided)) for camp in camps)
 
 
-def is_blocked_by_watermarks(session: PhaseSession, answers: ResponseTimes) -> bool:
-    """Return True if so many journals do not cover the attempt that no quorum could sign once its condition holds."""
+def lacks_waiting_quorum(session: PhaseSession, answers: ResponseTimes, opened_at: float) -> bool:
+    """Return True if no quorum could sign once the attempt's condition holds.
+
+    An operator cannot sign if its journal does not cover the attempt, or if it is silent while others still respond.
+    """
     table, collector = session.terms.table, session.latest_collector
-    unable = {
-        operator
-        for operator, (response, _) in answers.latest.items()
-        if response.said is ResponseKind.REFUSED and response.about == Reason.BELOW_WATERMARK.code
-    }
-    return collector is not None and not collector.is_quorum(table.weight_of(table.members - unable))
+    if collector is None:
+        return False
+    heard_at = max((at for _, at in answers.latest.values()), default=opened_at)
+
+    def may_sign(operator: Address) -> bool:
+        response, at = answers.latest.get(operator, (None, opened_at))
+        if response is not None and response.said is not ResponseKind.REFUSED:
+            return True
+        is_uncovered = response is not None and response.about == Reason.BELOW_WATERMARK.code
+        return not is_uncovered and heard_at - at <= 2 * MAX_SILENCE_S
+
+    return not collector.is_quorum(table.weight_of(set(filter(may_sign, table.members))))

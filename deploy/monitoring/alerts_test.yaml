@@ -294,6 +294,22 @@ tests:
               description: "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`."
       - {eval_time: 25m, alertname: HourglassGasDepositLow, exp_alerts: []}
 
+  - name: an event is given up
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_schedule_events_abandoned_total{instance="a"}
+        values: "0x4 1x25"
+    alert_rule_test:
+      - {eval_time: 3m, alertname: HourglassEventAbandoned, exp_alerts: []}
+      - eval_time: 7m
+        alertname: HourglassEventAbandoned
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a gave up an event that has no successful execution."
+              description: "The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator."
+      - {eval_time: 25m, alertname: HourglassEventAbandoned, exp_alerts: []}
+
   - name: a value beyond its bounds halts a feed
     interval: 1m
     input_series:

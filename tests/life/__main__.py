@@ -16,7 +16,18 @@ from life.events import run_life
 from life.old_faults import OLD_FAULTS
 from life.services import SERVICES
 
-COLUMNS = ("lives", "due", "on time", "held up", "late", "missed", "unwanted", "unannounced", "false alerts")
+COLUMNS = (
+    "lives",
+    "due",
+    "on time",
+    "held up",
+    "late",
+    "missed",
+    "expired",
+    "unwanted",
+    "unannounced",
+    "false alerts",
+)
 COLUMNS += ("top-ups", "simulated s", "CPU s")
 
 

@@ -61,7 +61,7 @@ class Author:
             await self.world.sleep(MINUTE)
             if self.world.latest_value.execution_id in old:
                 return
-        elif not is_watcher(definition):
+        elif not (is_watcher(definition) and self.workflow.schedules):
             return
         for execution in map(self.chain.state.executions.get, old):
             if 0 in execution.open_phases and execution.initiator == self.schedule:

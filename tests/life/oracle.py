@@ -4,6 +4,8 @@
 2. While an obstacle makes that impossible, an alert names it: beforehand, if it can be foreseen.
 3. Once the obstacle ends, the work is done within RESUME_S more.
 4. Every alert has a cause.
+
+One loss is a stated limit, and is counted as "expired": an event that a missed table delays for more than a day.
 """
 
 import re
@@ -17,6 +19,7 @@ RESUME_S = 5 * MINUTE
 NOTICE_S = 15 * MINUTE
 """The time within which an alert must name an obstacle that holds up work."""
 FOREWARNING_S = 12 * HOUR
+EVENT_LIFE_S = DAY - 30 * MINUTE
 LINGER_FACTOR = 3
 """An alert may outlast its cause by RESUME_S and this many stated times, because it looks back over several ticks."""
 
@@ -33,7 +36,7 @@ class Cause:
 
 
 ABSENCE = "StreamOperatorAbsent|AgentMissesTicks|OperatorSilent|ThresholdAtRisk|PhaseAtRisk"
-STALL = f"StreamStalled|StreamNotStarted|{ABSENCE}"
+STALL = f"EventAbandoned|StreamStalled|StreamNotStarted|{ABSENCE}"
 NODE_DOWN = Cause("a node is down", "NodeDown", ABSENCE)
 ENDPOINT_DOWN = Cause(
     "an endpoint is down",
@@ -45,12 +48,16 @@ NO_QUORUM = Cause(
     "too few nodes are online", f"{NODE_DOWN.named_by}|{ENDPOINT_DOWN.named_by}", STALL, is_obstacle=True
 )
 OPERATORS_LEFT = Cause("operators have left", "StreamOperatorAbsent", STALL, is_obstacle=True)
-NOT_IN_TABLE = Cause("a new operator waits for its table", "NodeNotReady not_a_member")
+OPERATOR_GONE = Cause("a running stream's table has an operator that has left", "StreamOperatorAbsent")
+VOTE_UNCOVERED = Cause("operators were away when a vote began", "PhaseAtRisk")
+VOTE_STRANDED = Cause(
+    "a vote has no quorum until its next daily attempt", "PhaseAtRisk", ABSENCE, is_obstacle=True
+)
 TABLE_LATE = Cause("the weekly table is overdue", "TableOverdue|TableGoingStale")
 TABLE_TOO_OLD = Cause(
     "the latest table would expire during a new phase",
     TABLE_LATE.named_by,
-    "(ScheduleStands|TableRejected) table_stale",
+    "(ScheduleStands|TableRejected) table_stale|EventAbandoned",
     is_obstacle=True,
     is_foreseeable=True,
 )
@@ -76,6 +83,8 @@ class Work:
     what: str
     due_at: float
     done_at: float = inf
+    event_at: float = inf
+    """The time of the event that causes the work, if one does."""
 
 
 @dataclass(frozen=True)
@@ -112,6 +121,16 @@ def deadline_of(work: Work, within_s: int, periods) -> float:
     return deadline
 
 
+def has_expired(work: Work, periods) -> bool:
+    """Return True if no table was usable until the work's event was too old for operators to accept."""
+    return any(
+        period.cause is TABLE_TOO_OLD
+        and period.start < work.due_at + NOTICE_S
+        and period.end > work.event_at + EVENT_LIFE_S
+        for period in periods
+    )
+
+
 def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
     verdict = Verdict()
     for work in works:
@@ -121,6 +140,8 @@ def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
         verdict.counts["due"] += 1
         if work.done_at <= deadline:
             verdict.counts["on time" if work.done_at <= work.due_at + within_s else "held up"] += 1
+        elif work.done_at == inf and has_expired(work, periods):
+            verdict.counts["expired"] += 1
         elif work.done_at == inf:
             verdict.add_fault("missed", work.due_at, work.what)
         else:

@@ -30,11 +30,23 @@ def skippable_s(world) -> int:
         return 0
     moments = [now() + MAX_SKIP_S, *world.moments, *(time - world.chain.epoch for time in _due_times(world))]
     moments += [deadline_of(work, service.within_s, world.periods) - MINUTE for work in service.outstanding]
-    if (is_blocked and calm_s < NOTICE_S) or service.outstanding or world.alerts.has_pending:
-        moments.append(now() + max(6 * MINUTE, 4 * calm_s if calm_s > NOTICE_S else 0))
+    if calm_s < NOTICE_S if is_blocked else _awaited_work(world):
+        moments.append(now() + (4 * calm_s if calm_s > NOTICE_S else 7 * MINUTE))
+    if world.alerts.has_pending:
+        moments.append(now() + 6 * MINUTE)
     next_moment = min(moment for moment in moments if moment > now() - SETTLE_S)
     seconds = int(_align_with_slow_ticks(world, next_moment - WAKE_S) - now()) // BLOCK_S * BLOCK_S
     return seconds if seconds > WAKE_S else 0
+
+
+def _awaited_work(world):
+    """Return the outstanding work, unless it is so late that it no longer keeps the nodes awake."""
+    service = world.service
+    return [
+        work
+        for work in service.outstanding
+        if now() < deadline_of(work, service.within_s, world.periods) + HOUR
+    ]
 
 
 def _align_with_slow_ticks(world, wake_at):
@@ -76,7 +88,7 @@ def _is_busy(world) -> bool:
             return True
         else:
             is_awaiting_tick = ticks.interval_s > RESUME_S
-    return bool(world.service.outstanding) and not is_awaiting_tick
+    return bool(_awaited_work(world)) and not is_awaiting_tick
 
 
 def _due_times(world):

@@ -16,10 +16,12 @@ from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryCons
 from hourglass.testing.fakes.chain.fee_rules import quote_execution
 from hourglass.workflow import abi
 from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.starting_event import decode_event_payload
 from life import oracle
 from life.chain import now
 from life.feed import UPDATE_GAS, Feed
-from life.launch import DAY, HOUR, MINUTE, load_template
+from life.launch import DAY, HOUR, MINUTE, OPERATOR_SET, load_template
 from life.oracle import Work
 
 ERC20_TRANSFER = "Transfer(address indexed,address indexed,uint256)"
@@ -67,8 +69,8 @@ class Service:
     def causes(self):
         return ()
 
-    def add_work(self, what, due_at):
-        self.works.append(Work(what, due_at))
+    def add_work(self, what, due_at, event_at=inf):
+        self.works.append(Work(what, due_at, event_at=event_at))
         self.world.wake_at(due_at)
 
     def finish(self, work, time):
@@ -241,7 +243,34 @@ class Governance(ConsumerService):
     """Votes last one to six days, and up to two that will pass run at once. Every fourth proposal is voted down."""
 
     template, busy_day, takes_old_results = ("governance",), 2, True
+    within_s = 15 * MINUTE
     proposals = 0
+
+    def causes(self):
+        """Find the votes that the limits in the template's README apply to."""
+        state, epoch = self.chain.state, self.chain.epoch
+        gone = {operator.address for operator in self.world.operators if operator.is_retired}
+        for id, execution in state.executions.items():
+            if execution.status is not ExecutionStatus.RUNNING:
+                continue
+            if self._absent_at(state.execution_periods[id].started_at - epoch):
+                yield oracle.VOTE_UNCOVERED
+            if 0 in execution.open_phases:
+                members = state.table(OPERATOR_SET, execution.phase(0).started.reference_timestamp).members
+                began, ends = (
+                    state.attempt_starts[id, 0].at,
+                    int.from_bytes(decode_event_payload(execution.payload).data[:32]),
+                )
+                unable = gone | self._absent_at(began - epoch) | self._absent_at(max(began, ends) - epoch)
+                unable |= {operator.address for operator in self.world.operators if not operator.is_online}
+                if 3 * len(members - unable) <= 2 * len(members):
+                    yield oracle.VOTE_STRANDED
+
+    def _absent_at(self, time):
+        absences = self.world.absences.items()
+        return {
+            operator for operator, times in absences if any(abs(time - each) < 2 * MINUTE for each in times)
+        }
 
     def demand(self, random):
         if sum(work.due_at > now() for work in self.works) < 2:
@@ -257,7 +286,7 @@ class Governance(ConsumerService):
         self.chain.emit(self.code.GOVERNOR, self.code.PROPOSED, *arguments, is_orphaned=is_orphaned)
         self.world.wake_at(end)
         if self.proposals % 4 and not is_orphaned:
-            self.add_work(f"proposal {self.proposals}", end)
+            self.add_work(f"proposal {self.proposals}", end, now())
 
     def describe(self, result):
         return f"proposal {int.from_bytes(result)}"
@@ -282,7 +311,7 @@ class FraudDesk(ConsumerService):
         for transfer in (*((source, suspect, 100) for source in sources), (suspect, code.MIXER, 100)):
             self.chain.emit(code.TOKEN, ERC20_TRANSFER, *transfer, is_orphaned=is_orphaned)
         if is_thief and not is_orphaned:
-            self.add_work(f"freezing {suspect}", self.chain.next_slot)
+            self.add_work(f"freezing {suspect}", self.chain.next_slot, now())
 
     def feign_demand(self):
         self.demand(None, is_orphaned=True)

@@ -1,6 +1,7 @@
 """Single ordinary events that have stopped a template, each judged by the oracle of a whole life."""
 
 from dataclasses import replace
+from math import inf
 from random import Random
 
 import pytest
@@ -31,6 +32,10 @@ def run(template, script, seconds, lag=0, **options):
 
 def count_on_time(world):
     return sum(work.done_at <= work.due_at + world.service.within_s for work in world.service.works)
+
+
+def undone(world):
+    return [work for work in world.service.works if work.done_at == inf]
 
 
 def alerts_of(world):
@@ -151,7 +156,7 @@ def test_a_feed_that_its_deposit_does_not_pay_raises_an_alert_and_resumes():
 
     world = run("price-oracle", script, 30 * MINUTE)
     assert alerts_of(world) == {"FeedUnpaid"}
-    assert not world.service.outstanding
+    assert not undone(world)
 
 
 def test_a_low_gas_deposit_raises_an_alert_while_the_feed_still_works():
@@ -164,3 +169,31 @@ def test_a_low_gas_deposit_raises_an_alert_while_the_feed_still_works():
     world = run("price-oracle", script, 15 * MINUTE)
     assert alerts_of(world) == {"GasDepositLow"}
     assert count_on_time(world) == 2
+
+
+def test_a_vote_whose_operators_have_left_raises_an_alert_and_passes_in_its_next_attempt():
+    async def script(world):
+        world.service.propose(HOUR)
+        await world.sleep(5 * MINUTE)
+        for operator in world.operators[:2]:
+            operator.is_retired = True
+            await operator.stop()
+        world.publish_table()
+
+    world = run("governance", script, DAY + HOUR)
+    assert world.alerts.firings[0].at < HOUR
+    assert alerts_of(world) == {"PhaseAtRisk"}
+    assert not undone(world)
+
+
+def test_a_missed_table_delays_a_recent_event_and_an_alert_reports_an_expired_one():
+    async def script(world):
+        for _ in range(2):
+            await world.sleep(2 * DAY)
+            await demand(world)
+        await world.sleep(HOUR)
+        world.publish_table()
+
+    world = run("fraud-desk", script, 5 * DAY, table_age_s=11 * DAY)
+    assert undone(world) == world.service.works[:1]
+    assert {"TableOverdue", "ScheduleStands table_stale", "EventAbandoned"} <= alerts_of(world)

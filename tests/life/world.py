@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections import defaultdict
 from contextlib import contextmanager
 from copy import copy
 from functools import lru_cache
@@ -46,6 +47,8 @@ class World:
         self.moments, self.periods, self.current, self.crashes = set(), [], {}, []
         self.changed_at = self.woke_at = self.skipped_s = 0
         self.latest_value = None
+        self.absences = defaultdict(list)
+        """For each operator, the times at which it could not take part."""
         aggregators = [account.address for account in AGGREGATOR_ACCOUNTS]
         rows = operator_table_rows(OPERATOR_SET, [STAKE] * OPERATORS, OPERATOR_KEYS)
         self.chain, self.hub = Chain(ACCOUNT.address, aggregators, rows, table_age_s), MemoryHub()
@@ -159,6 +162,9 @@ class World:
     # ── The truth ──
 
     def _record_causes(self):
+        for operator in self.operators:
+            if not (operator.is_online and self.hub.up and operator.address in self.chain.table.members):
+                self.absences[operator.address].append(now())
         causes = dict.fromkeys((*self._causes(), *self.service.causes(), *self.author.causes()))
         for cause in [cause for cause in self.current if cause not in causes]:
             self.current.pop(cause).end = self.changed_at = now()
@@ -173,13 +179,14 @@ class World:
         online = sum(operator.is_online for operator in self.operators if operator.address in table.members)
         has_aggregator = any(aggregator.is_online for aggregator in self.aggregators)
         age_s = self.chain.ledger.head.timestamp - table.reference_timestamp
+        has_shrunk = table.members < self.chain.state.tables[OPERATOR_SET][-2:][0].members
         holds = {
             oracle.NODE_DOWN: any(machine.task is None for machine in active),
             oracle.ENDPOINT_DOWN: any(machine.endpoint.is_down for machine in active),
             oracle.BUS_DOWN: not self.hub.up,
             oracle.NO_QUORUM: 3 * online <= 2 * len(table.members) or not has_aggregator,
-            oracle.OPERATORS_LEFT: len(active) < len(self.machines) and age_s < MINUTE,
-            oracle.NOT_IN_TABLE: len(active) > len(table.members) + AGGREGATORS,
+            oracle.OPERATORS_LEFT: has_shrunk and age_s < 2 * BLOCK_S,
+            oracle.OPERATOR_GONE: len(active) < len(self.machines),
             oracle.TABLE_LATE: age_s > WEEK,
             oracle.TABLE_TOO_OLD: age_s > self.usable_table_age_s,
         }

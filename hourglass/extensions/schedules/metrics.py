@@ -28,7 +28,12 @@ DEPOSIT_EXHAUSTION_TIME = define_metric(
     "owner",
 )
 STARTED = define_metric("schedules_started_total", COUNTER, "Executions started for schedules.")
-METRICS = (DUE, DEPOSIT_EXHAUSTION_TIME, STARTED)
+ABANDONED = define_metric(
+    "schedule_events_abandoned_total",
+    COUNTER,
+    "Events of creators' own schedules that became too old to start, or whose last execution failed.",
+)
+METRICS = (DUE, DEPOSIT_EXHAUSTION_TIME, STARTED, ABANDONED)
 
 
 def schedule_metric_families(work: StartWork | None) -> Iterator[Family]:
@@ -50,3 +55,4 @@ def schedule_metric_families(work: StartWork | None) -> Iterator[Family]:
         {(str(overview.schedule), str(overview.owner)): overview.lasts_until or 0 for overview in richest}
     )
     yield STARTED.with_value(0 if work is None else work.started)
+    yield ABANDONED.with_value(0 if work is None else work.abandoned)

@@ -356,6 +356,14 @@ RULES = (
         "`hourglass schedule list` shows the schedules, and `hourglass schedule show` prints the remedy.",
     ),
     Rule(
+        "HourglassEventAbandoned",
+        Increase(MetricSeries("hourglass_aggregator_schedule_events_abandoned_total"), 10 * MINUTE_S) > 0,
+        0,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} gave up an event that has no successful execution.",
+        "The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator.",
+    ),
+    Rule(
         "HourglassScheduleRunsDry",
         MetricSeries("hourglass_aggregator_schedule_dry_timestamp_seconds") - Now() < 3 * DAY_S,
         5 * MINUTE_S,

@@ -74,7 +74,14 @@ async def test_who_refuses_three_phases_in_a_row_is_not_ready_until_it_signs() -
 
 
 @pytest.mark.parametrize(
-    "reason", [Reason.CONDITION_UNMET, Reason.PHASE_NOT_OPEN, Reason.BELOW_WATERMARK, Reason.WRONG_PROPOSER]
+    "reason",
+    [
+        Reason.CONDITION_UNMET,
+        Reason.PHASE_NOT_OPEN,
+        Reason.BELOW_WATERMARK,
+        Reason.WRONG_PROPOSER,
+        Reason.NOT_A_MEMBER,
+    ],
 )
 async def test_what_the_operator_need_not_mend_does_not_count(reason: Reason) -> None:
     missed = MissedPhases(Logged())

@@ -169,7 +169,7 @@ class LogBasedSchedules(ABC):
         if age_s <= limit_s - min(MINING_MARGIN_S, limit_s // 3):
             return None
         detail = f"The event in block {block.number} is {age_s} s old; the limit is {limit_s} s."
-        return StartRejection(Reason.EVENT_TOO_OLD, detail, is_over=True)
+        return StartRejection(Reason.EVENT_TOO_OLD, detail, is_over=True, is_abandoned=True)
 
     async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
         """Find the events that trigger the given schedules.

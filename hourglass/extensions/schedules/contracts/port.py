@@ -90,6 +90,8 @@ class StartRejection:
     may_restart: bool = False
     """True if the occurrence may need a restart later, because its execution can still fail without a result."""
     skip: Skip | None = None
+    is_abandoned: bool = False
+    """True if an event has no successful execution, and will not get one."""
 
 
 @dataclass(frozen=True, slots=True)

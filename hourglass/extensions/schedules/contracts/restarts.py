@@ -75,12 +75,15 @@ class EventRestarts:
             return pending
         is_early, paid = not starts, sum(map(_is_start_reimbursed, starts))
         is_running = execution.status is ExecutionStatus.RUNNING
+        has_failed = execution.status is ExecutionStatus.FAILED
         if paid >= MAX_PAID_STARTS or not (is_running or await _should_restart(chain, execution, is_early)):
-            return replace(already_started, may_restart=is_running)
+            return replace(already_started, may_restart=is_running, is_abandoned=has_failed)
         if paid and execution.as_of < execution.started_at + INITIAL_BACKOFF_S * 10 ** (paid - 1):
             return pending
         # A running execution may be past its deadline: aggregators time out third parties' executions last.
         ready = await simulated(encode_restart(execution.execution_id))
+        if has_failed and isinstance(ready, StartRejection) and await _has_result(chain, execution):
+            return replace(ready, is_abandoned=ready.is_over)
         if not is_running or isinstance(ready, StartOccurrence):
             return ready
         if is_early or (not _is_start_reimbursed(starts[-1]) and await _has_stream(chain, execution)):
@@ -139,6 +142,12 @@ def _started_logs_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[Cha
     assert occurrence.event is not None
     topics = load_contract("EventSchedule").event_topic("Started"), occurrence.event.transaction_hash
     return partial(chain.logs_matching, occurrence.schedule, topics)
+
+
+async def _has_result(chain: Chain, execution: ExecutionView) -> bool:
+    """Return True if a phase has completed, which rules out a restart."""
+    phases = [await chain.phase(execution.execution_id, index) for index in sorted(execution.resolved)]
+    return any(phase is not None and phase.status is PhaseStatus.COMPLETED for phase in phases)
 
 
 async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:

@@ -148,6 +148,8 @@ class StartWork(Work[DueStart]):
     starts: DueStarts = field(default_factory=DueStarts)
     started: int = 0
     """The number of occurrences that this node has started since the process began."""
+    abandoned: int = 0
+    """The number of events that creators' own schedules have given up since the process began."""
     timed: dict[Address, ScheduleOverview] = field(default_factory=dict)
     """The last known state of the time-based schedules."""
     for_events: dict[Address, ScheduleOverview] = field(default_factory=dict)
@@ -423,15 +425,14 @@ class StartWork(Work[DueStart]):
                 ready = replace(ready, is_paid=False)
             receipt = await self.send(ready)
         except RevertedError as error:
-            if not error.was_mined and error.error_name in TERMINAL_ERRORS:
-                # Another aggregator was faster.
-                self._mark_started(start, may_restart=occurrence.event is not None)
-                return
             if error.was_mined:
                 # Usually another aggregator was faster, but an owner could also cause reverts on purpose to waste our
                 # gas.
                 self._revert_backoff.record_failure(self._backoff_key(schedule), self.now)
-            raise
+            if error.error_name not in TERMINAL_ERRORS:
+                raise
+            self._mark_started(start, may_restart=occurrence.event is not None)
+            return
         except ChainError as error:
             if error.reason is Reason.STRANGERS_CAPPED:
                 # Back off the whole schedule, because its other due occurrences would hit the same spending limit.
@@ -462,11 +463,12 @@ class StartWork(Work[DueStart]):
                 self._obstacles.pop(occurrence.schedule, None)
             if refusal.skip is not None:
                 self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
-            if refusal.reason in (Reason.EVENT_TOO_OLD, Reason.START_UNAUTHORIZED) and not start.is_started:
-                is_lost = refusal.reason is Reason.EVENT_TOO_OLD
+            is_lost = refusal.is_abandoned and (start.may_restart or not start.is_started)
+            if is_lost or (refusal.reason is Reason.START_UNAUTHORIZED and not start.is_started):
                 self.log_event(
                     start, "an event starts no execution", refusal.reason, refusal.detail, is_bad=is_lost
                 )
+            self.abandoned += is_lost and not self.is_unsponsored(start)
             self._mark_started(start, refusal.may_restart)
             return
         self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
