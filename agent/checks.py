@@ -126,6 +126,8 @@ class Rejection:
     """The frames of the author's code, if it raised an exception."""
     not_before: ChainTime | None = field(default=None, compare=False)
     """Set for an unmet condition: the time before which it stays unmet, or 0 if it may hold at any moment."""
+    dated_at: ChainTime | None = field(default=None, compare=False)
+    """Set if the chain dates an unmet condition, and its times, blocks and deliveries hold: the time since when."""
 
     def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
@@ -179,6 +181,8 @@ class ChainSnapshot:
     """The workflow's creator. None for a TaskMailbox task."""
     alarm_phases: frozenset[PhaseIndex] = frozenset()
     """The phase's dependencies that are streams with `until`."""
+    needs_deferral: bool = True
+    """False if no phase of the workflow gains from a deferral of speculation."""
     simulated_after: ChainTime | None = field(default=None, compare=False)
     """For a speculative phase, the timestamp of a real block. The view's own timestamp may be of a simulated block."""
 

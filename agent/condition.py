@@ -12,9 +12,15 @@ from agent.chain_reads import to_seen_event
 from agent.checks import ChainSnapshot, Identity, Rejection
 from agent.event_search import EventSearch, FoundEvents, SearchCache
 from agent.handlers import Handlers, Invocation
-from agent.read_point import ReadBlock, attempt_start_read_point, earliest_satisfied_block, latest_read_point
+from agent.read_point import (
+    ReadBlock,
+    attempt_start_read_point,
+    earliest_satisfied_block,
+    earliest_satisfied_time,
+    latest_read_point,
+)
 from agent.remote_deliveries import AlwaysDelivered
-from agent.signing_times import earliest_condition_time
+from agent.signing_times import earliest_condition_time, is_dated_by_chain
 from agent.view_conditions import ViewCalls
 from hourglass.certificate.digests import approval_digest
 from hourglass.chain.approvals import explain_prefixed_approval, verified_approvals
@@ -111,7 +117,13 @@ async def evaluate_condition(
         inputs = replace(inputs, condition=await calls.resolved(calls.block.number), facts=facts)
     description = describe_condition(condition)
     waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
-    unmet = partial(Rejection, Reason.CONDITION_UNMET, not_before=earliest_condition_time(condition))
+
+    async def unmet(detail: str) -> Rejection:
+        is_dated = is_dated_by_chain(phase) and not code.snapshot.is_speculative
+        dated_at = await earliest_satisfied_time(condition, found, view, chain) if is_dated else None
+        not_before = earliest_condition_time(condition)
+        return Rejection(Reason.CONDITION_UNMET, detail, not_before=not_before, dated_at=dated_at)
+
     try:
         if inputs.is_satisfied():
             if calls is not None:
@@ -123,12 +135,12 @@ async def evaluate_condition(
                 )
             return met
     except TriggerDataError as error:
-        return unmet(f"{waiting_text}: {error}.")
+        return await unmet(f"{waiting_text}: {error}.")
     if listed := approvers(condition):
         invalid = (approval for approval in watched or () if approval not in approvals)
         if prefixed := explain_prefixed_approval(invalid, facts.approval_digest, listed):
-            return unmet(f"{prefixed} {waiting_text}.")
-    return unmet(f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
+            return await unmet(f"{prefixed} {waiting_text}.")
+    return await unmet(f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
 
 
 def _check_alarms(condition: Condition, request: PhaseRequest) -> Rejection | None:

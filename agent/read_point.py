@@ -151,6 +151,30 @@ async def earliest_satisfied_block(
     return started if block is None or block <= started.block else await _fetch_block(block, chain)
 
 
+async def earliest_satisfied_time(
+    condition: Condition, found: Mapping[ChainEvent, ChainLog], view: PhaseView, chain: Chain
+) -> ChainTime | None:
+    """Return the time since which a condition's times, blocks and deliveries hold, or None if they do not hold yet.
+
+    This runs at every poll, so a time threshold stands for its block, which would take a search. Raises ChainError.
+    """
+    match condition:
+        case AllOf(parts) | AnyOf(parts):
+            times = [await earliest_satisfied_time(part, found, view, chain) for part in parts]
+            known = [time for time in times if time is not None]
+            if isinstance(condition, AnyOf):
+                return min(known, default=None)
+            return max(known) if len(known) == len(times) else None
+        case TimeThreshold(when):
+            return ChainTime(max(when, view.started_at)) if when <= view.as_of else None
+        case BlockThreshold(number) if number > view.block:
+            return None
+        case ResultDelivered(chain_id=None) if condition.event not in found:
+            return None
+        case _:
+            return (await earliest_satisfied_block(condition, found, view, chain)).time
+
+
 async def first_block_at_or_after(
     when: ChainTime, early: ReadBlock, late: ReadBlock, chain: Chain
 ) -> ReadBlock | None:

@@ -19,11 +19,15 @@ from hourglass.workflow.speculation import can_run_speculatively
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
 from hourglass.workflow.trigger_conditions import (
     AllOf,
+    Always,
     AnyOf,
     BlockThreshold,
-    CallReturnsTrue,
-    ChainEvent,
     Condition,
+    DataHash,
+    MultiSig,
+    OracleValue,
+    PriceThreshold,
+    ResultCompare,
     ResultDelivered,
     TimeThreshold,
     alarm_phases_in,
@@ -31,6 +35,10 @@ from hourglass.workflow.trigger_conditions import (
 )
 from hourglass.workflow.trigger_encoding import decode
 from messages.types import PhaseRequest
+
+HEADER_DATED = (TimeThreshold, BlockThreshold)
+START_DATED = (Always, PriceThreshold, OracleValue, DataHash, MultiSig, ResultCompare)
+"""Conditions that count as true from the attempt's start, whenever an operator finds them true."""
 
 
 def earliest_slot_time(slot: Slot, snapshot: ChainSnapshot) -> ChainTime:
@@ -84,13 +92,24 @@ def earliest_condition_time(condition: Condition) -> ChainTime:
 def is_dated_by_chain(phase: PhaseDefinition) -> bool:
     """Return True if the chain proves that the phase's condition was false before the block that satisfied it.
 
-    A view call may have been true before, an endpoint may omit an earlier event, and code may change its condition.
+    A view call may have been true before, an endpoint may omit an earlier log, and code may change its condition.
     """
     if not phase.trigger_condition:
         return False
     condition = decode(phase.trigger_condition, phase.dependencies)
-    can_recur = any(isinstance(leaf, ChainEvent | CallReturnsTrue) for leaf in leaves_of(condition))
-    return not can_recur and _needs_unique_block(condition)
+    return _has_fixed_date(condition) and _needs_unique_block(condition)
+
+
+def _has_fixed_date(condition: Condition) -> bool:
+    """Return True if every evaluation that finds the condition true dates it alike, whatever logs it misses."""
+    match condition:
+        case AllOf(parts):
+            return all(map(_has_fixed_date, parts))
+        case ResultDelivered():
+            # A result is delivered once, and only `AllOf` leads here, so an omitted log keeps the condition false.
+            return True
+        case _:
+            return all(isinstance(leaf, HEADER_DATED + START_DATED) for leaf in leaves_of(condition))
 
 
 def _needs_unique_block(condition: Condition) -> bool:

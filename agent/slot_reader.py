@@ -266,9 +266,10 @@ class SlotReader:
             raise ChainError(Reason.UNKNOWN_EXECUTION, detail)
         snapshot = await self._build_snapshot(slot, view)
         # Only pending phases are signed speculatively, so only the first attempt is affected.
-        needs_start = not slot.tick or self._needs_deferral.get(view.definition_hash)
-        if self.is_committed and slot.attempt == 1 and needs_start:
-            snapshot = replace(snapshot, speculation_since=await self._execution_start(slot.execution_id))
+        needs_deferral = bool(self._needs_deferral.get(view.definition_hash))
+        if self.is_committed and slot.attempt == 1 and (needs_deferral or not slot.tick):
+            since = await self._execution_start(slot.execution_id)
+            snapshot = replace(snapshot, speculation_since=since, needs_deferral=needs_deferral)
         return snapshot
 
     async def _build_snapshot(self, slot: ObservationSlot, view: PhaseView) -> ChainSnapshot:

@@ -14,6 +14,8 @@ CREATE TABLE IF NOT EXISTS deferrals (
 ) STRICT;
 """
 """Earlier releases ignore this table, so it needs no new schema version."""
+CREATE_DEFERRALS_INDEX = "CREATE INDEX IF NOT EXISTS deferrals_until ON deferrals (until)"
+"""Every heartbeat prunes by this column, and blocks signing meanwhile."""
 SELECT_DEFERRAL = """
 SELECT until FROM deferrals WHERE (avs, set_number, execution_id, phase_index, attempt) = (?, ?, ?, ?, ?)
 """

@@ -29,13 +29,16 @@ RETRY_CEILING_S = 5.0
 log = structlog.get_logger(__name__)
 
 
-def compute_startup_watermark(alive: ChainTime | None, now: ChainTime, trusted_s: int) -> ChainTime | None:
+def compute_startup_watermark(
+    alive: ChainTime | None, now: ChainTime, trusted_s: int, local_age_s: int = 0
+) -> ChainTime | None:
     """Return the journal's new watermark, or None if the journal is up to date.
 
     Attempts that started before the watermark get no new signatures. `alive` is the time of the journal's last
     heartbeat. If that heartbeat is missing or older than `trusted_s`, the journal may be an old copy or a replacement.
+    `local_age_s` is the heartbeat's age on the local clock, which a lagging endpoint cannot shorten.
     """
-    if alive is not None and now - alive <= trusted_s:
+    if alive is not None and max(now - alive, local_age_s) <= trusted_s:
         return None
     # Add one second: the previous process may have signed for an attempt that started in the current second.
     return ChainTime(now + 1)

@@ -15,6 +15,9 @@ same responses as before.
 whose signatures have been pruned. `operator_sets` lists the sets that the journal protected at the time `alive`; files
 of release 0.6.0 or earlier lack it. An import is a merge: existing entries stay and new entries are added. A
 conflicting digest aborts the import before anything is written.
+
+Release 0.7.0 rejects a file with `deferrals`. Omitting them would be unsafe: the new journal could sign before a
+promised time, while a backup of the old one still relies on the promise.
 """
 
 import json

@@ -91,7 +91,11 @@ class SlotJournal(Protocol):
         """Durably record the observation unless the slot already has one, and return the slot's stored observation."""
         ...
 
-    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
+    def read_heartbeat_clock(self) -> int | None:
+        """Return the local clock's time at the last heartbeat, or None if unknown."""
+        ...
+
+    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime, clock: int | None = None) -> None:
         """Durably advance the heartbeat time and the watermark. Neither value ever decreases."""
         ...
 

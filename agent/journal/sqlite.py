@@ -31,10 +31,16 @@ from typing import Any, TypeVar
 
 from agent.journal.deferrals import (
     CREATE_DEFERRALS,
+    CREATE_DEFERRALS_INDEX,
     SELECT_DEFERRAL,
     insert_deferrals,
     read_deferrals,
     scope_key,
+)
+from agent.journal.heartbeat_clock import (
+    CREATE_HEARTBEAT_CLOCK,
+    SELECT_HEARTBEAT_CLOCK,
+    replace_heartbeat_clock,
 )
 from agent.journal.operator_sets import CREATE_OPERATOR_SETS, plan_set_watermarks
 from agent.journal.port import RETAINED_TICKS, Deferrals, DeferralScope, JournalEntry, PrunedAttempt
@@ -373,11 +379,17 @@ class Journal:
             )
             return observation
 
-    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
+    def read_heartbeat_clock(self) -> int | None:
+        """Return the local clock's time at the last heartbeat, or None if unknown."""
+        row = self._fetch_first_row(SELECT_HEARTBEAT_CLOCK)
+        return None if row is None else int(row[0])
+
+    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime, clock: int | None = None) -> None:
         """Durably advance the heartbeat time and the watermark, and prune expired entries. Neither time decreases."""
         with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
             pruning_watermark, changes = plan_pruning(self._connection, alive)
             self._may_have_pruned |= pruning_watermark > 0
+            changes += (replace_heartbeat_clock(max(alive, self._last_heartbeat or 0), clock),)
             self._write_with_timestamps(alive, ChainTime(max(watermark, pruning_watermark)), *changes)
 
     def deferred_until(self, scope: DeferralScope) -> ChainTime:
@@ -600,6 +612,8 @@ def _prepare_schema(connection: sqlite3.Connection) -> int:
     connection.execute(strip_strict_if_unsupported(CREATE_PRUNED_ATTEMPTS))
     connection.execute(strip_strict_if_unsupported(CREATE_OPERATOR_SETS))
     connection.execute(strip_strict_if_unsupported(CREATE_DEFERRALS))
+    connection.execute(CREATE_DEFERRALS_INDEX)
+    connection.execute(strip_strict_if_unsupported(CREATE_HEARTBEAT_CLOCK))
     (healthy,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if healthy != "ok":
         raise ValueError(f"the journal is damaged: {healthy}")

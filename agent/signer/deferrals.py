@@ -21,20 +21,28 @@ def scope_of(request: Deferral | UnsignedAttestation, is_speculation: bool) -> D
     return DeferralScope(request.operator_set, slot.execution_id, slot.phase_index, slot.attempt)
 
 
+def covered_until(promised: int) -> ChainTime:
+    """Return the time until which a deferral rules out lost signatures.
+
+    The margin allows for a slow clock or endpoint at a restart, and for a `head_time` from a simulated block.
+    """
+    return ChainTime(promised - LEAD_S)
+
+
 def apply_deferrals(unsigned: UnsignedAttestation, journal: SlotJournal) -> ChainTime:
     """Return the earliest time of a conflicting signature that the journal could lack.
 
     Raises SignerError(NOT_AHEAD | CONDITION_UNMET) if the signature would break a deferral.
     """
-    slot = unsigned.slot
+    slot, earliest = unsigned.slot, unsigned.conflicts_from or unsigned.began
     if slot.kind is not ContractKind.PHASE or slot.tick or not is_single_result_round(slot):
-        return unsigned.began
+        return earliest
     now = unsigned.head_time or journal.last_heartbeat or 0
     speculates_from = 0 if unsigned.follows_alarm else journal.deferred_until(scope_of(unsigned, True))
     if slot.round:
         if now < speculates_from:
             raise SignerError(Reason.NOT_AHEAD, "The operator does not speculate after a long wait.")
-        return unsigned.began
+        return earliest
     signs_from = journal.deferred_until(scope_of(unsigned, False))
     if now < signs_from:
         detail = (
@@ -42,6 +50,5 @@ def apply_deferrals(unsigned: UnsignedAttestation, journal: SlotJournal) -> Chai
         )
         raise SignerError(Reason.CONDITION_UNMET, detail)
     if unsigned.slot_began is None:
-        return ChainTime(max(unsigned.began, signs_from))
-    # A speculative signature's `head_time` may be that of a simulated block, which is ahead of the chain.
-    return ChainTime(min(unsigned.slot_began, max(unsigned.began, speculates_from - LEAD_S)))
+        return ChainTime(max(earliest, covered_until(signs_from)))
+    return ChainTime(min(unsigned.slot_began, max(earliest, covered_until(speculates_from))))

@@ -1,6 +1,7 @@
 """Opens an agent's local or remote signer."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -50,4 +51,4 @@ async def open_local_signer(
             journal.check_owner(keys.operator)
             chain_id = config.chain.chain_id if isinstance(config, AgentConfig) else config.chain_id
             with lock_keys(keys, chain_id, config.key_locks):
-                yield Signer(journal, keys)
+                yield Signer(journal, keys, time.time)

@@ -108,6 +108,9 @@ class SigningService:
                 self._require_signing_allowed(request.slot, request.operator_set)
                 return self.signer.attest(request)
             case Deferral():
+                if not self._freshness_checked:
+                    # BELOW_WATERMARK would tell the agent that the attempt is lost.
+                    raise SignerError(Reason.SIGNER_UNREACHABLE, "The signer awaits its first heartbeat.")
                 self._require_signing_allowed(request.slot, request.operator_set)
                 self.signer.defer(request)
                 return DeferralResponse()

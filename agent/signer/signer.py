@@ -16,7 +16,7 @@ The methods block for an fsync or for a remote key's response, so call them in a
 """
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TypeVar
@@ -25,7 +25,7 @@ import structlog
 
 from agent.journal.freshness import compute_startup_watermark
 from agent.journal.port import SlotJournal
-from agent.signer.deferrals import apply_deferrals, scope_of
+from agent.signer.deferrals import apply_deferrals, covered_until, scope_of
 from agent.signer.port import SigningHistory
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from hourglass.bls.signatures import BlsSigner, LocalBlsSigner
@@ -90,12 +90,18 @@ class OperatorKeys:
         }
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Signer:
     """Signs observations and results for one operator, using the journal to prevent equivocation."""
 
     journal: SlotJournal
     _keys: OperatorKeys
+    clock: Callable[[], float] | None = None
+    """Returns the local Unix time. Only simulations and tests may omit it."""
+    _restarted_at: int = field(default=0, init=False, compare=False)
+    """The local time of the last freshness check. Every gap in the journal ended before it, however old the head was.
+    It is not stored, so a wrong clock has no lasting effect.
+    """
     _slot_locks: tuple[threading.Lock, ...] = field(
         default_factory=lambda: tuple(threading.Lock() for _ in range(LOCK_STRIPES)),
         repr=False,
@@ -119,7 +125,7 @@ class Signer:
         local = all(isinstance(key, LocalBlsSigner) for key in keys.bls.values()) and all(
             isinstance(key, Account | Address) for key in (keys.identity, *keys.ecdsa.values())
         )
-        object.__setattr__(self, "is_remote", not local)
+        self.is_remote = not local
 
     @property
     def operator(self) -> Address:
@@ -154,13 +160,19 @@ class Signer:
         resent. Raises SignerError(JOURNAL_UNAVAILABLE).
         """
         self.journal.record_operator_sets({*self._keys.bls, *self._keys.ecdsa}, ChainTime(now + 1))
-        watermark = compute_startup_watermark(self.journal.last_heartbeat, now, trusted_s)
-        self.journal.record_heartbeat_time(now, watermark or ChainTime(0))
+        clock, last_clock = self._read_clock(), self.journal.read_heartbeat_clock()
+        local_age_s = 0 if clock is None or last_clock is None else clock - last_clock
+        self._restarted_at = clock or 0
+        watermark = compute_startup_watermark(self.journal.last_heartbeat, now, trusted_s, local_age_s)
+        self.journal.record_heartbeat_time(now, watermark or ChainTime(0), clock)
         return watermark is not None
 
     def record_heartbeat(self, now: ChainTime) -> None:
         """Record a journal heartbeat at chain time `now`. Raises SignerError(JOURNAL_UNAVAILABLE)."""
-        self.journal.record_heartbeat_time(now, ChainTime(0))
+        self.journal.record_heartbeat_time(now, ChainTime(0), self._read_clock())
+
+    def _read_clock(self) -> int | None:
+        return None if self.clock is None else int(self.clock())
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Sign and journal an observation, or return the slot's earlier observation. Raises SignerError."""
@@ -229,7 +241,7 @@ class Signer:
         with self._lock_slot(slot), self._lock_speculation(slot, deferral.is_speculation):
             # A deferral is never extended: a backup from before the extension would still sign at the first time.
             promised = self.journal.deferred_until(scope)
-            self._check_watermark(deferral, max(deferral.began, promised))
+            self._check_watermark(deferral, max(deferral.conflicts_from or 0, covered_until(promised)))
             if deferral.until and not promised:
                 self.journal.record_deferral(scope, deferral.until)
 
@@ -241,8 +253,12 @@ class Signer:
     ) -> AbstractContextManager[object]:
         return self._speculation_locks[hash(slot.execution_id) % LOCK_STRIPES] if applies else nullcontext()
 
-    def _check_watermark(self, unsigned: UnsignedAttestation | Deferral, began: ChainTime) -> None:
+    def _check_watermark(self, unsigned: UnsignedAttestation | Deferral, conflicts_from: int) -> None:
         """Raise SignerError(BELOW_WATERMARK) if the journal may lack a conflicting signature."""
+        began: int = unsigned.began
+        # The watermarks come from a head block that may have been stale, so a later date must also pass the clock.
+        if conflicts_from > max(began, self._restarted_at):
+            began = conflicts_from
         if began < self.journal.watermark:
             raise SignerError(
                 Reason.BELOW_WATERMARK,

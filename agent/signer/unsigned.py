@@ -45,6 +45,10 @@ class UnsignedAttestation:
     """Set if `began` also covers the speculative rounds: the same time for this round alone."""
     follows_alarm: bool | None = field(default=None, compare=False)
     """True if the inputs contain an alarm. Its time limits speculation, so no deferral has to."""
+    conflicts_from: ChainTime | None = field(default=None, compare=False)
+    """A tighter bound than `began`, from `agent.signing_times`. It counts only if it follows the signer's restart.
+    Signers up to release 0.7.0 cannot check that, and ignore the field.
+    """
 
     def with_signature(self, operator: Address, signature: bytes) -> Attestation:
         """Build the attestation from these fields and the given signature."""
@@ -64,3 +68,5 @@ class Deferral:
     """The promised time. With 0, the signer only checks that its journal covers the scope."""
     is_speculation: bool
     """True if the scope is the execution's speculative rounds, and False if it is the attempt's round 0."""
+    conflicts_from: ChainTime | None = None
+    """See `UnsignedAttestation.conflicts_from`."""

@@ -213,6 +213,7 @@ REQUESTS: Tables = {
             "head_time": optional_codec(TIME),
             "slot_began": optional_codec(TIME),
             "follows_alarm": optional_codec(FLAG),
+            "conflicts_from": optional_codec(TIME),
         },
     ),
     "defer": (
@@ -223,6 +224,7 @@ REQUESTS: Tables = {
             "began": TIME,
             "until": UINT32_FIELD,
             "is_speculation": FLAG,
+            "conflicts_from": optional_codec(TIME),
         },
     ),
 }

@@ -171,13 +171,13 @@ class SigningPermit(Generic[E]):
             await self._end_speculation(self._observation.slot, self.snapshot, 0)
         return await self._signing.observe(replace(self._observation, value=value))
 
-    async def wait(self, not_before: ChainTime) -> Rejection | None:
+    async def wait(self, not_before: ChainTime, dated_at: ChainTime | None) -> Rejection | None:
         """Prepare the journal for an unmet condition. Return a rejection if the result could not be signed anyway."""
         assert self._attestation is not None, "the message does not call for a result"
         assert isinstance(self.snapshot, ChainSnapshot)
         slot = self._attestation.slot.observation_slot
         await self._end_speculation(slot, self.snapshot, not_before)
-        deferral = plan_result_deferral(slot, self.snapshot, not_before)
+        deferral = plan_result_deferral(slot, self.snapshot, not_before, dated_at)
         return None if deferral is None else await self._signing.defer(deferral)
 
     def after_condition(self, met_at: int) -> "SigningPermit[E]":
@@ -187,7 +187,7 @@ class SigningPermit(Generic[E]):
         began = ChainTime(met_at - LEAD_S)  # The margin covers a reorg that moves the block.
         if began <= self.snapshot.view.started_at or not is_dated_by_chain(self.snapshot.phase):
             return self
-        return replace(self, _attestation=replace(self._attestation, began=began))
+        return replace(self, _attestation=replace(self._attestation, conflicts_from=began))
 
     async def _end_speculation(self, slot: ObservationSlot, snapshot: ChainSnapshot, not_before: int) -> None:
         if deferral := plan_speculation_deferral(slot, snapshot, not_before):
@@ -334,10 +334,12 @@ def _issue_signing_permit(
 def _unsigned_result(
     slot: Slot, snapshot: ChainSnapshot, can_speculate: bool, inputs_time: int = 0
 ) -> UnsignedAttestation:
-    view, began, slot_began = snapshot.view, earliest_slot_time(slot, snapshot), None
+    view, earliest, slot_began = snapshot.view, earliest_slot_time(slot, snapshot), None
+    began = earliest if slot.tick or snapshot.is_speculative else view.started_at
     if can_speculate and slot.round == 0 and snapshot.speculation_since is not None:
         # Round 0 must not contradict a speculative signature for the same inputs, which may precede the phase.
-        slot_began, began = began, ChainTime(min(began, max(snapshot.speculation_since, inputs_time)))
+        slot_began, began = earliest, snapshot.speculation_since
+        earliest = ChainTime(min(earliest, max(began, inputs_time)))
     pinned = view.operator_set, view.inputs_hash, view.reference_timestamp
     return UnsignedAttestation(
         slot,
@@ -348,6 +350,7 @@ def _unsigned_result(
         head_time=snapshot.head_time,
         slot_began=slot_began,
         follows_alarm=inputs_time > 0,
+        conflicts_from=earliest,
     )
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from agent.checks import Rejection
+from agent.journal.freshness import HEARTBEAT_INTERVAL_S
 from agent.metrics import AgentMetrics
 from agent.signer.port import OperatorSigner
 from agent.signer.queue import SigningQueue
@@ -64,12 +65,14 @@ class NodeSigning:
     async def defer(self, deferral: Deferral) -> Rejection | None:
         """Journal a deferral. Return a rejection only if the journal does not cover its scope."""
         cached = self._deferrals.get(deferral)
-        if cached is not None and loop_time() < cached[0] + RECHECK_S:
+        if cached is not None and loop_time() < cached[0]:
             return cached[1]
-        rejection = None
+        rejection, recheck_s = None, RECHECK_S
         try:
             await self.queue.submit(self.signer, self.signer.defer, deferral)
         except SignerError as error:
+            if error.reason is Reason.SIGNER_UNREACHABLE:
+                recheck_s = HEARTBEAT_INTERVAL_S
             if error.reason is Reason.BELOW_WATERMARK:
                 rejection = Rejection(error.reason, error.detail)
             elif cached is None:
@@ -78,15 +81,15 @@ class NodeSigning:
                     reason=error.reason.code,
                     execution=deferral.slot.execution_id.hex(),
                 )
-        self._deferrals.put_most_recent(deferral, (loop_time(), rejection))
+        self._deferrals.put_most_recent(deferral, (loop_time() + recheck_s, rejection))
         return rejection
 
     def warnings(self, is_streaming: Callable[[ObservationSlot], bool]) -> list[HourglassError]:
         """Return the first `MAX_WARNINGS` waiting executions with work that the journal does not cover."""
         warnings = []
-        for deferral, (checked_at, rejection) in self._deferrals.items():
+        for deferral, (recheck_at, rejection) in self._deferrals.items():
             slot = deferral.slot
-            if rejection and (loop_time() < checked_at + 2 * RECHECK_S or is_streaming(slot)):
+            if rejection and (loop_time() < recheck_at + RECHECK_S or is_streaming(slot)):
                 work = (
                     f"may refuse the first attempt of the phases after phase {slot.phase_index}"
                     if deferral.is_speculation

@@ -1,10 +1,13 @@
 """Plans the deferrals that let an operator sign after a long wait, even if it restarts meanwhile."""
 
+from dataclasses import replace
+
 from agent.checks import ChainSnapshot
 from agent.signer.unsigned import Deferral
 from agent.signing_times import is_dated_by_chain
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.identifiers import ChainTime, Tick
+from hourglass.workflow.tick_clock import LEAD_S
 
 LONG_WAIT_S = 120
 """The wait from which surviving a restart matters more than a journal write and the blocks that speculation saves."""
@@ -17,16 +20,21 @@ def plan_speculation_deferral(
 ) -> Deferral | None:
     """Return the deferral that ends speculation, if the execution has waited long or is known to."""
     view, since = snapshot.view, snapshot.speculation_since
-    if since is None or max(view.as_of, not_before) < since + LONG_WAIT_S:
+    if since is None or not snapshot.needs_deferral or max(view.as_of, not_before) < since + LONG_WAIT_S:
         return None
     until = ChainTime(since + SPECULATION_PAUSE_S)
     return Deferral(slot.at_tick(Tick(0)), view.operator_set, since, until, is_speculation=True)
 
 
-def plan_result_deferral(slot: ObservationSlot, snapshot: ChainSnapshot, not_before: int) -> Deferral | None:
+def plan_result_deferral(
+    slot: ObservationSlot, snapshot: ChainSnapshot, not_before: int, dated_at: int | None
+) -> Deferral | None:
     """Return the deferral for an unmet condition, or None if a restart so far cannot cost the attempt its result."""
     view = snapshot.view
-    if not_before > view.deadline or is_dated_by_chain(snapshot.phase):
+    if not_before > view.deadline:
         return None
+    check = Deferral(slot, view.operator_set, view.started_at, ChainTime(0), is_speculation=False)
+    if is_dated_by_chain(snapshot.phase):
+        return None if dated_at is None else replace(check, conflicts_from=ChainTime(dated_at - LEAD_S))
     until = ChainTime(not_before if not_before >= view.started_at + LONG_WAIT_S else 0)
-    return Deferral(slot, view.operator_set, view.started_at, until, is_speculation=False)
+    return replace(check, until=until)

@@ -80,7 +80,10 @@ class Operator(Machine):
         egress = mock_egress(service.project.workflow.permissions, service.serve_http, {})
         performer = DirectPerformer(self.world.author.published, egress=egress)
         handlers = Handlers(performer, config.handler_timeout_s, releases=ApprovedReleases(performer))
-        signer, initiators = Signer(self.journal, self.keys), MemoryInitiators(self.endpoint)
+        signer, initiators = (
+            Signer(self.journal, self.keys, self.endpoint.clock),
+            MemoryInitiators(self.endpoint),
+        )
         connections = Connections(self.endpoint, bus, signer, handlers, initiators=initiators)
         await agent_node.run(config, connections, self.on_ready)
 

@@ -185,7 +185,7 @@ class Run:
         await asyncio.sleep(down_s)
         if not keeps_disk:
             self.signers[operator] = MemoryJournal(), self.signers[operator][1]
-        signer = Signer(*self.signers[operator])
+        signer = Signer(*self.signers[operator], self.network.agents[operator].chain.clock)
         self.network.agents[operator] = self._run_agent(signer, self.workflow, ROUND_TRIPS_S[operator])
 
     def _run_agent(self, signer: Signer, served: Workflow, round_trip_s: float) -> DistantNode:

@@ -274,10 +274,14 @@ class CrashableJournal:
         self._require_alive()
         self.disk.journal.record_operator_sets(operator_sets, since)
 
-    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
+    def read_heartbeat_clock(self) -> int | None:
+        """Return the local clock's time at the last heartbeat, or None if unknown."""
+        return self.disk.journal.read_heartbeat_clock()
+
+    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime, clock: int | None = None) -> None:
         """Record the heartbeat time and watermark, with crash points before and after the write."""
         self._before_write()
-        self.disk.journal.record_heartbeat_time(alive, watermark)
+        self.disk.journal.record_heartbeat_time(alive, watermark, clock)
         self._after_write()
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:

@@ -23,6 +23,7 @@ class MemoryJournal:
     _latest_ticks: dict[PrunedAttempt, Tick] = field(default_factory=dict)
     set_watermarks: dict[OperatorSetId, ChainTime] = field(default_factory=dict)
     _deferrals: dict[DeferralScope, ChainTime] = field(default_factory=dict)
+    _heartbeat_clock: int | None = None
 
     def copy(self) -> "MemoryJournal":
         """Return an independent snapshot of the journal, to simulate a backup."""
@@ -36,6 +37,7 @@ class MemoryJournal:
             dict(self._latest_ticks),
             dict(self.set_watermarks),
             dict(self._deferrals),
+            self._heartbeat_clock,
         )
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:
@@ -85,10 +87,16 @@ class MemoryJournal:
             self._attestations.pop(old, None)
             self._observations.pop(old, None)
 
-    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
+    def read_heartbeat_clock(self) -> int | None:
+        """Return the local clock's time at the last heartbeat, or None if unknown."""
+        return self._heartbeat_clock
+
+    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime, clock: int | None = None) -> None:
         """Record the heartbeat time and the watermark, the time before which the journal may be incomplete. Neither
         value ever decreases.
         """
+        if clock is not None or alive > (self.last_heartbeat or 0):
+            self._heartbeat_clock = clock
         self.last_heartbeat = ChainTime(max(self.last_heartbeat or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
 

@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import msgpack
 import pytest
@@ -22,11 +23,13 @@ from waiting import TIMEOUT_S, eventually
 
 import agent.signer.server
 from agent.config import SignerConfig
+from agent.journal.freshness import HEARTBEAT_INTERVAL_S
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
 from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
 from agent.signer.port import MAX_CLOCK_SKEW_S
+from agent.signer.queue import SigningQueue
 from agent.signer.server import MAX_CONNECTIONS, SigningService, serve_signer
 from agent.signer.signer import OperatorKeys, Signer
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
@@ -37,6 +40,7 @@ from agent.signer.wire import (
     SignerRequest,
     encode_response,
 )
+from agent.verification.signing import NodeSigning
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import LocalBlsSigner, verify
 from hourglass.certificate.digests import certificate_digest, message_hash
@@ -45,6 +49,7 @@ from hourglass.chain.calls import Account
 from hourglass.errors import ConfigError, SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
+from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -513,3 +518,22 @@ async def test_a_deferral_lets_a_restarted_signer_sign(
         assert refused.value.reason is (Reason.BELOW_WATERMARK if is_speculation else Reason.CONDITION_UNMET)
         signed = await asyncio.to_thread(remote.attest, samples.unsigned(b"a", **permits))
         assert signed == samples.attestation(0, b"a")
+
+
+def test_a_deferral_before_the_first_heartbeat_is_retried_without_a_warning() -> None:
+    journal = MemoryJournal(last_heartbeat=NOW)
+    service = SigningService(
+        settings_of(Path("none")), Signer(journal, samples.operator_keys(0)), lambda: NOW
+    )
+    deferral = Deferral(samples.OBSERVATION_SLOT, samples.SET, BEGAN, BEGAN + 900, False)
+
+    async def main() -> None:
+        signing = NodeSigning(Mock(is_remote=True, defer=service._dispatch), SigningQueue(), Mock(), Mock())
+        assert await signing.defer(deferral) is None
+        assert not signing.warnings(lambda _: True)
+        await asyncio.sleep(HEARTBEAT_INTERVAL_S + 1)
+        service.handle(HeartbeatRequest(NOW))
+        assert await signing.defer(deferral) is None
+        assert journal.read_deferrals()
+
+    run_simulated(main, 0)

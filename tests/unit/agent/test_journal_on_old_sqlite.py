@@ -29,7 +29,7 @@ def test_a_journal_without_strict_tables_remembers_what_was_signed(
     with sqlite3.connect(path) as reader:
         tables = [sql for (sql,) in reader.execute("SELECT sql FROM sqlite_master WHERE type = 'table'")]
     reader.close()
-    assert len(tables) == 8
+    assert len(tables) == 9
     assert not [sql for sql in tables if "STRICT" in sql]
     assert signed() == first, "also once SQLite is newer"
 

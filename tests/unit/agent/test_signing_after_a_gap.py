@@ -1,10 +1,13 @@
 """A hostile aggregator, quorum and workflow try to obtain conflicting signatures across a gap in the journal."""
 
 import asyncio
-from dataclasses import replace
+import sqlite3
+from contextlib import closing
+from dataclasses import make_dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import samples
@@ -13,10 +16,11 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agent.checks import ChainSnapshot, Rejection
-from agent.condition import ConditionMet
+from agent.condition import ConditionMet, evaluate_condition
+from agent.event_search import SearchCache
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.port import SlotJournal
-from agent.journal.pruning import DAY_S
+from agent.journal.pruning import DAY_S, plan_pruning
 from agent.journal.sqlite import Journal
 from agent.read_point import ReadBlock
 from agent.signer.queue import SigningQueue
@@ -31,6 +35,7 @@ from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import MAX_ROUND_TIMEOUT_S
 from hourglass.workflow.alarms import Found, encode_found
+from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.trigger_conditions import (
@@ -50,10 +55,12 @@ DUE = START + 3_000
 HOLD = Deferral(samples.OBSERVATION_SLOT, samples.SET, START, DUE, is_speculation=False)
 SPECULATIVE = samples.OBSERVATION_SLOT.in_round(FIRST_SPECULATIVE_ROUND)
 KEYS = samples.operator_keys(0)
+DELIVERED_OR_DUE = AnyOf((ResultDelivered(0), TimeThreshold(DUE)))
+Code = make_dataclass("Code", ["request", "snapshot", "read_point"])
 
 
-def restart(now: int, journal: SlotJournal | None = None) -> Signer:
-    signer = Signer(journal or MemoryJournal(), KEYS)
+def restart(now: int, journal: SlotJournal | None = None, clock: int | None = None) -> Signer:
+    signer = Signer(journal or MemoryJournal(), KEYS, lambda: clock or now)
     signer.check_freshness(now, 60)
     return signer
 
@@ -151,6 +158,10 @@ def test_a_deferral_of_speculation_neither_blocks_nor_covers_an_alarms_action() 
         (BlockThreshold(11), True),
         (AllOf((price_above(1), ResultDelivered(0))), True),
         (AnyOf((price_above(1), TimeThreshold(DUE))), False),
+        (AnyOf((BlockThreshold(11), TimeThreshold(DUE))), True),
+        (DELIVERED_OR_DUE, False),
+        (AllOf((BlockThreshold(11), DELIVERED_OR_DUE)), False),
+        (AnyOf((AllOf((price_above(1), ResultDelivered(0))), BlockThreshold(11))), False),
         (Not(TimeThreshold(DUE)), False),
         (ChainEvent(samples.MACHINE, (b"\x01" * 32,)), False),
     ],
@@ -209,7 +220,7 @@ def test_a_deferral_survives_a_restart_and_a_move_and_is_pruned_at_last(tmp_path
         file = b"".join(encode_journal(journal_contents(KEYS.operator, journal, *journal.iter_contents())))
     with Journal.open(tmp_path / "new") as journal:
         merge(decode_journal(file), journal)
-        signer = restart(DUE - 1, journal)
+        signer = restart(DUE - 61, journal)
         assert attempt(signer.attest, samples.unsigned(head_time=DUE - 1)).reason is Reason.CONDITION_UNMET
         assert signer.attest(samples.unsigned(head_time=DUE)) == samples.attestation(0, b"result")
         for day in (2, 40):
@@ -236,3 +247,107 @@ async def test_a_signer_without_deferrals_blocks_no_work_and_is_not_asked_at_eac
     signing = NodeSigning(signer, SigningQueue(), Mock(), Mock())
     assert [await signing.defer(HOLD) for _ in range(3)] == [None] * 3
     assert signer.defer.call_count == 1
+
+
+def evaluate(condition: Any, now: int, delivered_in: int | None = None) -> tuple[ChainSnapshot, Any]:
+    """Evaluate a condition with a price of 0, on a chain whose block 100 starts the attempt."""
+    phase = samples.phase(PhaseType.CONDITIONAL, dependencies=(0,), trigger_condition=encode(condition))
+    snapshot = snapshot_at(now, phase, block=100 + (now - START) // 12, started_block=100)
+    chain = AsyncMock()
+    chain.block.side_effect = lambda number: Mock(number=number, timestamp=START + 12 * (number - 100))
+    chain.phase.return_value = Mock(status=PhaseStatus.COMPLETED, started_block=99)
+    chain.logs_matching.return_value = [Mock(block=delivered_in)] if delivered_in else []
+    code = Code(samples.request(dependency_results=((0, bytes(32)),)), snapshot, None)
+    handlers, identity = (
+        Mock(watch=AsyncMock(return_value=None)),
+        Mock(confirmations=2, deliveries=samples.MACHINE),
+    )
+    return snapshot, asyncio.run(evaluate_condition(code, chain, handlers, identity, SearchCache()))
+
+
+def test_an_omitted_delivery_log_yields_no_second_result_after_a_lost_journal() -> None:
+    outcomes = []
+    for lost_at, now, delivered_in in (START - 1, START + 120, 105), (START + 600, DUE + 24, None):
+        snapshot, met = evaluate(DELIVERED_OR_DUE, now, delivered_in)
+        outcomes.append(refusal(restart(lost_at), snapshot, samples.request(), evaluate_condition=met))
+    assert outcomes == [None, Reason.BELOW_WATERMARK]
+
+
+@pytest.mark.parametrize("dated", [TimeThreshold(DUE), BlockThreshold(350), ResultDelivered(0)])
+def test_a_wait_for_a_price_reports_only_a_restart_after_the_conditions_date(dated: Any) -> None:
+    def reported(restarted_at: int, now: int) -> Reason | None:
+        snapshot, unmet = evaluate(AllOf((dated, price_above(1))), now, 350 if now > DUE else None)
+        signer = restart(restarted_at)
+        defer = partial(attempt, signer.defer)
+        reason = refusal(signer, snapshot, samples.request(), evaluate_condition=unmet, defer=defer)
+        assert not signer.journal.read_deferrals()
+        return reason
+
+    assert reported(DUE - 600, DUE - 590) is Reason.CONDITION_UNMET
+    assert reported(DUE - 600, DUE + 900) is Reason.CONDITION_UNMET
+    assert reported(DUE + 600, DUE + 900) is Reason.BELOW_WATERMARK
+
+
+@pytest.mark.parametrize(("head", "clock"), [(DUE - 12, DUE - 12), (START + 600, DUE), (START + 12, DUE)])
+def test_a_restored_deferral_yields_no_second_result_if_the_endpoint_lags(head: int, clock: int) -> None:
+    signer = restart(START - 1)
+    signer.defer(HOLD)
+    restored = restart(head, signer.journal.copy(), clock)
+    signer.attest(samples.unsigned(b"a", head_time=DUE))
+    assert (
+        attempt(restored.attest, samples.unsigned(b"b", head_time=DUE + 24)).reason is Reason.BELOW_WATERMARK
+    )
+    assert attempt(restored.defer, HOLD).reason is Reason.BELOW_WATERMARK
+
+
+@pytest.mark.parametrize(("clock", "expected"), [(START + 600, None), (DUE + 60, Reason.BELOW_WATERMARK)])
+def test_a_stale_head_at_a_restart_reopens_no_series_alarm_or_condition(
+    clock: int, expected: Reason | None
+) -> None:
+    def signer() -> Signer:
+        """The second restart finds a recent heartbeat."""
+        return restart(START + 600, restart(START + 600, clock=clock).journal, clock)
+
+    snapshot, met = evaluate(TimeThreshold(DUE), DUE + 120)
+    assert propose_series(signer(), DUE + 120, (DUE - START) // MAX_ROUND_TIMEOUT_S) is expected
+    assert request_action(signer(), DUE + 120, DUE, speculative=False) is expected
+    assert refusal(signer(), snapshot, samples.request(), evaluate_condition=met) is expected
+
+
+@pytest.mark.parametrize("offset_s", [-400 * DAY_S, 400 * DAY_S])
+def test_a_clock_far_from_the_chain_blocks_no_new_attempt_and_leaves_no_trace(offset_s: int) -> None:
+    journal = restart(START - 1, clock=START + offset_s).journal
+    assert restart(START, journal.copy(), START + offset_s + 5).attest(samples.unsigned())
+    assert request_action(restart(START + 600, journal), DUE, DUE, speculative=False) is None
+
+
+def test_the_local_clock_shows_a_journals_age_while_the_head_stands_still(tmp_path: Path) -> None:
+    def is_outdated(clock: int, head: int = START) -> bool:
+        with Journal.open(tmp_path / "journal") as journal:
+            return Signer(journal, KEYS, lambda: clock).check_freshness(head, 60)
+
+    assert [is_outdated(DUE + passed_s) for passed_s in (0, 60, 120, 181)] == [True, False, False, True]
+    with Journal.open(tmp_path / "journal") as journal:
+        journal.record_heartbeat_time(DUE + 900, 0)  # Release 0.7.0 records no local time.
+    assert not is_outdated(DUE + 910, DUE + 910)
+
+
+def test_a_backup_relies_on_a_deferral_that_an_export_must_therefore_keep() -> None:
+    signer, moved = restart(START - 1), MemoryJournal()
+    signer.defer(HOLD)
+    merge(
+        decode_journal(b"".join(encode_journal(journal_contents(KEYS.operator, signer.journal, (), ())))),
+        moved,
+    )
+    early = samples.unsigned(b"a", head_time=START + 20)
+    assert attempt(restart(START + 10, moved).attest, early).reason is Reason.CONDITION_UNMET
+    assert restart(START + 600, signer.journal).attest(samples.unsigned(b"b", head_time=DUE))
+
+
+def test_pruning_does_not_scan_the_deferrals(tmp_path: Path) -> None:
+    with Journal.open(tmp_path / "journal") as journal:
+        restart(START, journal)
+    with closing(sqlite3.connect(tmp_path / "journal")) as connection:
+        _, changes = plan_pruning(connection, START + 40 * DAY_S)
+        (statement,) = (statement for statement, _ in changes if "deferrals" in statement)
+        assert connection.execute(f"EXPLAIN QUERY PLAN {statement}", (0,)).fetchone()[-1].startswith("SEARCH")

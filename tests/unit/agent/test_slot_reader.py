@@ -4,13 +4,14 @@ import asyncio
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import samples
 
 from agent.checks import Identity, check_confirmations
 from agent.slot_reader import SlotReader
 from agent.stream_snapshots import CAUSE_REFRESH_S, MAX_AGE_S, REFRESH_S, UNFINALIZED_S
+from agent.verification.waits import plan_speculation_deferral
 from hourglass.chain.port import PhaseView
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, TriggerMode
@@ -114,3 +115,11 @@ async def test_a_shared_read_does_not_set_the_time_of_ticks_back() -> None:
     chain.view = replace(chain.view, as_of=chain.view.as_of + 100)
     await reader.read(samples.OBSERVATION_SLOT)
     assert (await reader.read(samples.OBSERVATION_SLOT, follows_tick=True)).tick_time == chain.view.as_of
+
+
+async def test_a_stream_without_later_phases_defers_nothing_after_a_read_for_its_series() -> None:
+    chain = Mock(wraps=Endpoint(samples.view(PhaseType.CONTINUOUS), samples.streaming()))
+    chain.execution = AsyncMock(return_value=Mock(started_at=samples.STARTED_AT - 600))
+    reader = SlotReader(chain, None, is_committed=True)
+    for slot in (samples.OBSERVATION_SLOT, samples.OBSERVATION_SLOT.at_tick(Tick(1))):
+        assert plan_speculation_deferral(slot, await reader.read(slot), 0) is None
