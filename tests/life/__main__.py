@@ -12,6 +12,7 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from contextlib import nullcontext
 
 from hourglass.cli.common.signals import GC_THRESHOLDS
+from hourglass.operations.project.templates import templates
 from life.events import run_life
 from life.old_faults import OLD_FAULTS
 from life.services import SERVICES
@@ -47,7 +48,9 @@ def run(template, seed, options):
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m life", description=__doc__.splitlines()[0])
-    parser.add_argument("templates", nargs="*", help=f"any of {', '.join(SERVICES)}; by default all")
+    parser.add_argument(
+        "templates", nargs="*", help=f"any of {', '.join(SERVICES)}; by default all but markets"
+    )
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--seeds", type=int, default=1, help="the number of lives of each template")
     parser.add_argument("--days", type=float, default=90)
@@ -59,7 +62,7 @@ def main() -> int:
     options = parser.parse_args()
     if unknown := set(options.templates) - SERVICES.keys():
         parser.error(f"there is no template {min(unknown)}; choose from {', '.join(SERVICES)}")
-    totals, has_faults = {template: Counter() for template in options.templates or SERVICES}, False
+    totals, has_faults = {template: Counter() for template in options.templates or templates()}, False
     with ProcessPoolExecutor(options.jobs) as pool:
         seeds = range(options.seed, options.seed + options.seeds)
         lives = [pool.submit(run, template, seed, options) for seed in seeds for template in totals]

@@ -1,5 +1,6 @@
 """The only person in a life. The author sends what `release publish` sends, and tops up a deposit after an alert."""
 
+import asyncio
 from dataclasses import replace
 from hashlib import sha256
 
@@ -72,7 +73,8 @@ class Author:
             account = GAS_DEPOSITS if firing.text.startswith("Gas") else self.schedule
             if account not in self._topping_up:
                 self._topping_up.add(account)
-                self.world.spawn(self._top_up(account))
+                self.world.wake_at(firing.at + TOP_UP_DELAY_S)
+                self.world.spawn(self._top_up(account, firing.at + TOP_UP_DELAY_S))
 
     def causes(self):
         """Count a deposit as low if three days like the last busy one would leave less than half of a top-up."""
@@ -86,8 +88,8 @@ class Author:
         if funding.gas and (gas := state.models.get(GAS_DEPOSITS)) and gas.balance < funding.gas.deposit // 2:
             yield oracle.DEPOSIT_LOW
 
-    async def _top_up(self, account):
-        await self.world.sleep(TOP_UP_DELAY_S)
+    async def _top_up(self, account, time):
+        await self.world.until(time)
         self.world.log("the author adds a deposit again")
         self.top_ups += 1
         if account == GAS_DEPOSITS:
@@ -97,7 +99,7 @@ class Author:
             )
         else:
             self._send(CallContract(account, b"", self.funding.schedules.deposit))
-        await self.world.sleep(15 * MINUTE)
+        await asyncio.sleep(15 * MINUTE)
         self._topping_up.remove(account)
 
     def _install_fees(self):

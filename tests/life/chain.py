@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from copy import copy
 from dataclasses import dataclass, replace
 
 from hourglass.bls.signatures import default_backend
@@ -57,7 +58,11 @@ class Chain:
 
     def __init__(self, admin, aggregators, first_table, table_age_s):
         home = StateMachineSettings(
-            ChainId(31_337), Address(b"\xaa" * 20), OPERATOR_SET.avs, admin, CachingBackend(default_backend())
+            ChainId(31_337),
+            Address(b"\xaa" * 20),
+            OPERATOR_SET.avs,
+            admin,
+            CachingBackend(copy(default_backend())),
         )
         self.ledger = LongLedger(home, tuple(aggregators), auto_mine=False)
         self.ledger.publish_table(OPERATOR_SET, first_table, STALENESS_S, BLOCK_S)

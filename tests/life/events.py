@@ -9,7 +9,7 @@ from life.world import LAUNCHED_S, run_world
 
 TABLE_DELAYS_S = (0, 0, 0, 0, 10 * MINUTE, 25 * HOUR, 25 * HOUR, WEEK)
 """How late a weekly table can be. The last one is missed."""
-MEAN_GAP_S = 60 * HOUR
+MEAN_GAP_S = 4 * DAY
 
 
 async def lasting(world, random, shortest_s, longest_s):

@@ -85,6 +85,8 @@ class Work:
     done_at: float = inf
     event_at: float = inf
     """The time of the event that causes the work, if one does."""
+    retry_s: int = 0
+    """The wait for the next occurrence, if the template does not retry one that an obstacle has spoiled."""
 
 
 @dataclass(frozen=True)
@@ -117,7 +119,7 @@ def deadline_of(work: Work, within_s: int, periods) -> float:
     deadline = work.due_at + within_s
     for period in periods:
         if period.cause.is_obstacle and period.start <= deadline:
-            deadline = max(deadline, period.end + RESUME_S + within_s)
+            deadline = max(deadline, period.end + RESUME_S + within_s + work.retry_s)
     return deadline
 
 

@@ -4,6 +4,8 @@ Nodes are not restarted, and all their clocks advance. They wake shortly before 
 life, and at least once in MAX_SKIP_S.
 """
 
+from math import inf
+
 from hourglass.testing.fakes.chain.schedule_state import TimedScheduleState
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Tick
@@ -24,7 +26,7 @@ def skippable_s(world) -> int:
     """Return the length of the quiet stretch that begins now, in whole slots."""
     if now() < max(world.woke_at + WAKE_S, world.changed_at + SETTLE_S) or world.chain.ledger._pool:
         return 0
-    is_blocked = any(cause.is_obstacle for cause in world.current)
+    is_blocked = _is_blocked(world)
     calm_s, service = now() - world.changed_at, world.service
     if not is_blocked and calm_s < 2 * RESUME_S and _is_busy(world):
         return 0
@@ -37,6 +39,10 @@ def skippable_s(world) -> int:
     next_moment = min(moment for moment in moments if moment > now() - SETTLE_S)
     seconds = int(_align_with_slow_ticks(world, next_moment - WAKE_S) - now()) // BLOCK_S * BLOCK_S
     return seconds if seconds > WAKE_S else 0
+
+
+def _is_blocked(world) -> bool:
+    return any(cause.is_obstacle for cause in world.current)
 
 
 def _awaited_work(world):
@@ -104,10 +110,12 @@ def _due_times(world):
                 yield from (ticks.due_time(ticks.tick_at(time) + ahead) for ahead in range(2))
     for schedule in state.schedules.values():
         kind = schedule.kind
-        if isinstance(kind, TimedScheduleState) and not world.service.is_thinned:
-            if kind.schedule.overlap is Overlap.START:
+        if isinstance(kind, TimedScheduleState):
+            if world.service.is_thinned:
+                yield kind.next_at if world.service.outstanding else inf
+            elif kind.schedule.overlap is Overlap.START:
                 yield kind.next_at
-            elif not phases and now() - world.changed_at < 2 * RESUME_S:
+            elif not phases and not _is_blocked(world) and now() - world.changed_at < 2 * RESUME_S:
                 yield time
 
 

@@ -1,9 +1,10 @@
 """For each template: its user's contracts, what makes work due, and the effect that counts as done."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from math import inf
+from unittest.mock import patch
 
 import httpx
 
@@ -24,6 +25,7 @@ from life.feed import UPDATE_GAS, Feed
 from life.launch import DAY, HOUR, MINUTE, OPERATOR_SET, load_template
 from life.oracle import Work
 
+SOURCE_S = 0.1
 ERC20_TRANSFER = "Transfer(address indexed,address indexed,uint256)"
 
 
@@ -69,6 +71,9 @@ class Service:
     def causes(self):
         return ()
 
+    def sharing_fetches(self):
+        return nullcontext()
+
     def add_work(self, what, due_at, event_at=inf):
         self.works.append(Work(what, due_at, event_at=event_at))
         self.world.wake_at(due_at)
@@ -94,17 +99,26 @@ class Blank(Service):
             terms = schedule.kind.schedule
             occurrence = (block.header.timestamp - terms.first_at) // terms.interval_s
             if occurrence >= 0 and occurrence != self._occurrence and not self.outstanding:
-                self.add_work("a result", time)
+                self.works.append(Work("a result", time, retry_s=terms.interval_s))
             self._occurrence = occurrence
 
     def on_skip(self, start, end):
         """Charge the schedule for the occurrences that a working service would have started."""
-        state = self.chain.state
-        fee = 0 if self.outstanding else quote_execution(state.fees, self.project.workflow.compile())
-        for address, schedule in state.schedules.items():
-            starts = max(0, int(end - start) // schedule.kind.schedule.interval_s - 1)
-            charged = replace(schedule, balance_wei=max(0, schedule.balance_wei - starts * fee))
-            self.chain.change_state(schedules={address: charged})
+        if self.outstanding or not self.chain.state.schedules or oracle.TABLE_TOO_OLD in self.world.current:
+            return
+        state, epoch = self.chain.state, self.chain.epoch
+        fee = quote_execution(state.fees, self.project.workflow.compile())
+        ((address, stored),) = state.schedules.items()
+        interval_s = stored.kind.schedule.interval_s
+        for time in range(stored.kind.next_at, epoch + int(end) - interval_s, interval_s):
+            if time // DAY != stored.spent_on:
+                before = stored.spent_on, stored.spent_wei
+                stored = replace(stored, spent_on=time // DAY, spent_wei=0, spent_before=before)
+            if stored.balance_wei >= fee:
+                stored = replace(
+                    stored, balance_wei=stored.balance_wei - fee, spent_wei=stored.spent_wei + fee
+                )
+        self.chain.change_state(schedules={address: stored})
 
 
 class ConsumerService(Service):
@@ -336,8 +350,22 @@ class PriceService(Service):
         _, source, limits, _, bounds, *_ = self.project.contracts[self.feed_name]
         self.feed = Feed(getattr(self.code, "FEED", None), source[-1], 1, limits[-1], bounds[0])
 
+    def sharing_fetches(self):
+        """Fetch each price from a punctual source only once. HTTP would take a quarter of a life's CPU time."""
+        namespace, known = self.code.my_price.__globals__, {}
+        fetch = namespace["fetch_price"]
+
+        async def fetch_once(ctx, host, *arguments):
+            dollars = self.dollars
+            if dollars in known and host not in self.source_delays_s:
+                return await asyncio.sleep(SOURCE_S, known[dollars])
+            price = await fetch(ctx, host, *arguments)
+            return known.setdefault(price, price)
+
+        return patch.dict(namespace, fetch_price=fetch_once)
+
     async def serve_http(self, request):
-        delay_s = self.source_delays_s.get(request.url.host, 0.1)
+        delay_s = self.source_delays_s.get(request.url.host, SOURCE_S)
         if delay_s is None:
             return httpx.Response(404)
         await asyncio.sleep(delay_s)

@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections import defaultdict
 from contextlib import contextmanager
-from copy import copy
 from functools import lru_cache
 from unittest.mock import patch
 
@@ -12,7 +11,6 @@ import structlog
 
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate import ecdsa
-from hourglass.devtools.simulator.cached_pairings import CachingBackend
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.virtual_time import run_simulated
@@ -237,7 +235,9 @@ def run_world(template, script, seconds, seed=0, table_age_s=2 * HOUR, trace=Non
             patch("hourglass.testing.fakes.bus.RECONNECT_S", 1.0),
             patch("hourglass.testing.direct_performer.traceback"),
             patch("hourglass.certificate.ecdsa.recovered_key", lru_cache(ecdsa.recovered_key)),
-            patch.object(backend, "pairing_is_one", CachingBackend(copy(backend)).pairing_is_one),
+            # Nobody forges, so only the chain checks pairings, with its own copy of the backend.
+            patch.object(backend, "pairing_is_one", lambda _: True),
+            world.service.sharing_fetches(),
         ):
             async with group:
                 await world.run(script, seconds)
