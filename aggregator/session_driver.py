@@ -166,6 +166,8 @@ class SessionDriver:
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
     disarmed_on: set[int] = field(default_factory=set)
     """The chains that would reject the action on this stream's alarm. The delivery extension finds them."""
+    action_lacks: list[str] = field(default_factory=list)
+    """The silent operators without whom that action has no quorum. The renewal job finds them."""
     _monitor: StreamMonitor | None = None
     _inbox: list[Event] = field(default_factory=list)
     _is_closing: bool = False
@@ -215,7 +217,13 @@ class SessionDriver:
         health = self._monitor.health(asyncio.get_running_loop().time())
         if health is not None and self.disarmed_on:
             health["disarmed_on"] = sorted(self.disarmed_on)
+        if health is not None and self.action_lacks:
+            health["action_lacks"] = self.action_lacks
         return health
+
+    def live_outsiders(self) -> set[Address]:
+        """Return the operators that answer the session's stream, but can sign only under another table."""
+        return set() if self._monitor is None else self._monitor.live_outsiders()
 
     def put(self, event: Event) -> None:
         """Queue an event. A response is dropped and counted if its operator's inbox quota is full."""

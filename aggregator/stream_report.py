@@ -30,9 +30,11 @@ from hourglass.records.stream_health import (
     STOPPED_REASONS,
     describe_problems,
     is_alarm_uncleared,
+    is_disarmed,
     is_persistently_idle,
 )
 from hourglass.workflow.history import History
+from hourglass.workflow.series import alarm_plan_of
 
 MAX_WARNINGS = 20
 STATE_ORDER = ("stalled", "running", "not_started", "starting")
@@ -45,6 +47,7 @@ def stream_statuses(
     """Return the status of each running stream, most urgent first."""
     found: list[StreamStatus] = []
     overlapping: dict[Hashable, list[tuple[StreamStatus, TableId]]] = {}
+    watchers: set[Hashable] = set()
     for driver in drivers:
         if (health := driver.stream_health()) is None:
             continue
@@ -63,10 +66,16 @@ def stream_statuses(
             )
             key = execution.workflow_id, terms.slot.phase_index, keccak(terms.payload)
             table = TableId(terms.operator_set, terms.started.reference_timestamp)
+            if alarm_plan_of(terms.phase):
+                watchers.add(key)
             if execution.execution_id not in tables.revoked:
                 overlapping.setdefault(key, []).append((found[-1], table))
     for stream, executions in overlapping.items():
         chains = tables.chains_rejecting({table for _, table in executions}, stream)
+        if stream in watchers:
+            # On a destination chain, only a feed verifies a watcher's own table.
+            needed = {*islice(tables.checks, 1), *tables.feeds_of(stream)}
+            chains = [chain_id for chain_id in chains if chain_id in needed]
         for status, _ in executions:
             status["rejected_on"] += chains
         running = [table.timestamp for status, table in executions if status["health"]["state"] == "running"]
@@ -102,7 +111,7 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
         health = stream["health"]
         counts = {
             Reason.STREAM_TABLE_REJECTED: int(bool(stream["rejected_on"])),
-            Reason.STREAM_DISARMED: int("disarmed_on" in health),
+            Reason.STREAM_DISARMED: int(is_disarmed(health)),
             Reason.ALARM_NOT_CLEARED: int(is_alarm_uncleared(health)),
             Reason.NO_VALUES: int(is_persistently_idle(health)),
             Reason.KEY_STALE: health["stale_key_count"],

@@ -362,13 +362,15 @@ class Reason(Enum):
     )
     STREAM_DISARMED = (
         "stream_disarmed", Fault.AUTHOR,
-        "A stream is watching, but a consumer would reject the action on its alarm.",
-        "The execution predates the consumer, its `ignoreEarlier()` or a guard's resume, or its version is untrusted.",
-        "Run `hourglass workflow cancel EXECUTION`. If the next is disarmed too, run `hourglass policy show`.",
+        "A stream is watching, but the action on its alarm would be rejected or have no quorum.",
+        ("The execution predates the consumer, its `ignoreEarlier()` or a guard's resume, its version is untrusted, or "
+         "operators in the latest table do not answer."),
+        ("If operators are named, ask them to start their agents. Otherwise run `hourglass workflow cancel EXECUTION`. "
+         "If the next is disarmed too, run `hourglass policy show`."),
     )
     ALARM_NOT_CLEARED = (
         "alarm_not_cleared", Fault.AUTHOR,
-        "A stream's alarm persists although the workflow has acted on it twice.",
+        "A stream's alarm persists although the workflow has acted on it repeatedly.",
         "The consumer reverts, the delivery is late, or the action does not remove the alarm's cause.",
         "Run `hourglass status` on the previous execution to see its delivery. The backoff ends once the alarm clears.",
     )

@@ -58,7 +58,7 @@ class SetMembership:
                         f"Operator set {operator_set} has no table: check the AVS address and set number."
                     )
                     self.tables[operator_set] = Rejection(Reason.TABLE_UNAVAILABLE, detail)
-                elif state.fresh_until is not None and state.fresh_until < now:
+                elif state.is_stale(now):
                     detail = f"The table of operator set {operator_set} is stale, so no phase can start."
                     self.tables[operator_set] = Rejection(Reason.TABLE_STALE, detail)
                 else:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice, pairwise
 
-from hourglass.workflow.alarms import FIRST_BACKOFF_S, decode_found
+from hourglass.workflow.alarms import FIRST_BACKOFF_S, decode_found, fast_actions
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.history import History
@@ -20,11 +20,6 @@ from hourglass.workflow.tick_depth import read_delay_s
 
 MAX_EARLIER_EXECUTIONS = 64
 """The number of executions that are read. An alarm that outlasts them starts again at the first wait."""
-MAX_BACKLOG_ACTIONS = 10
-"""The actions in a row before the wait grows, for an alarm that is a `bool` or a number.
-
-Such an alarm does not name its work, so batches of a backlog look like an action without effect.
-"""
 REPEAT_SLACK_S = 120
 """An alarm counts as a repetition if it came within an interval and this many seconds after its wait."""
 
@@ -87,7 +82,7 @@ def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
         )
         is_repeated = later.work == earlier.work and late_s >= 0 and is_prompt
         actions = actions + 1 if is_repeated else 1
-        may_be_backlog = not _subject(later.value) and actions < MAX_BACKLOG_ACTIONS
+        may_be_backlog = not _subject(later.value) and actions < fast_actions(plan.depth)
         wait_s = min(2 * wait_s, plan.max_backoff_s) if is_repeated and not may_be_backlog else first_s
     return wait_s
 

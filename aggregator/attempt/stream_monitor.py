@@ -24,6 +24,7 @@ from aggregator.attempt.events import (
 from aggregator.attempt.pacing import START_BLOCKS
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.stream_health import AbsentOperator, StaleKey, StreamHealth, StreamState
 from hourglass.workflow.identifiers import Address
@@ -43,6 +44,8 @@ CLOSING_S = 36
 """Seconds in which a stream with `until` should have ended on-chain after its last value: three blocks of Ethereum."""
 LAG_BLOCKS = 4
 """Blocks by which this node may see a submitted result late: two confirmations, and two of endpoint lag."""
+MAX_OUTSIDERS = 1_024
+"""Maximum number of remembered non-members. On an unauthenticated bus, anyone can invent addresses."""
 MAX_LISTED = 10
 """Maximum number of stale keys in a report, and of operators named for each key."""
 
@@ -88,6 +91,7 @@ class StreamMonitor:
     _operators: dict[Address, _Attendance] = field(init=False)
     _keys: KeyList | None = None
     _missing: dict[bytes, _MissingKey] = field(default_factory=dict)
+    _outsiders: BoundedCache[Address, float] = field(default_factory=lambda: BoundedCache(MAX_OUTSIDERS))
 
     def __post_init__(self) -> None:
         self._value_at = self._heard_at = self.opened_at
@@ -120,6 +124,9 @@ class StreamMonitor:
                     self._record_problem(message.operator, reason_by_code(message.reason_code), now)
                     if message.reason_code == Reason.NO_VALUES.code:
                         self._record_empty_tick(message.operator, now)
+                    is_member = message.operator in self._operators
+                    if not is_member or message.reason_code == Reason.KEY_UNREGISTERED.code:
+                        self._outsiders.put_most_recent(message.operator, now)
         for effect in effects:
             match effect:
                 case PublishStreamValue(decision, tree) if decision.slot.tick > self._tick:
@@ -170,6 +177,10 @@ class StreamMonitor:
         elif ticks.has_alarm:
             health["alarm"] = {"backoff_s": 0, "ends_in_s": 0}
         return health
+
+    def live_outsiders(self) -> set[Address]:
+        """Return the operators whose agents answer, although the stream's table lacks them or their current key."""
+        return {name for name, at in self._outsiders.items() if at >= self._value_at - self._limit_s}
 
     @property
     def _grace_s(self) -> int:

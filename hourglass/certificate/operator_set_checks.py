@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
-from hourglass.certificate.table_rule import table_lifetime
+from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table, table_lifetime
 from hourglass.workflow.critical_path import worst_case_windows
 from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
@@ -84,6 +84,17 @@ class OperatorSetState:
         if self.reference_timestamp is None or not self.lifetime_s:
             return None
         return ChainTime(self.reference_timestamp + self.lifetime_s)
+
+    def is_stale(self, now: int, needed_s: int = 0) -> bool:
+        """Return True if the latest table is too old to last for `needed_s`, whatever its stake and root."""
+        if (at := self.reference_timestamp) is None:
+            return False
+        facts = TableFacts(
+            as_of=now, timestamp=at, latest=at, total_stake=1, staleness_s=self.max_staleness_s
+        )
+        return not judge_table(
+            facts, TableLimits(max_age_s=self.max_table_age_s, needed_s=needed_s)
+        ).is_accepted
 
 
 def min_quorum_size(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> int:
@@ -219,14 +230,14 @@ def _check_freshness(
     elif fresh_until is None:
         if state.reference_timestamp is not None:
             yield Finding(Severity.FINE, "freshness", "The operator table never goes stale.")
-    elif starts_at_once and now + phase.timeout_s > fresh_until:
+    elif starts_at_once and state.is_stale(now, phase.timeout_s):
         yield Finding(
             Severity.ERROR,
             "TableStale",
             f"The phase starts immediately and may take {phase.timeout_s} s, but its table goes stale in "
             f"{max(0, fresh_until - now)} s. An execution can start once there is a newer table.",
         )
-    elif now + ends_s > fresh_until:
+    elif state.is_stale(now, ends_s):
         yield Finding(
             Severity.WARNING,
             "table_ages",

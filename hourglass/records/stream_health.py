@@ -77,6 +77,8 @@ class StreamHealth(TypedDict):
     """Present if the latest value is an alarm."""
     disarmed_on: NotRequired[list[int]]
     """The IDs of the chains that would reject the action on an alarm."""
+    action_lacks: NotRequired[list[str]]
+    """The silent operators of the latest table, if the action on an alarm would have no quorum without them."""
 
 
 class StreamFinding(NamedTuple):
@@ -101,6 +103,9 @@ def freshest_health(snapshots: Iterable[Mapping[str, Any]]) -> StreamHealth | No
     freshest = max(reports, key=lambda health: (health["tick"], health["silent_s"]), default=None)
     # Aggregators check at different times, and may deliver to different chains.
     chains = sorted({chain for health in reports for chain in health.get("disarmed_on", ())})
+    lacking = next((health["action_lacks"] for health in reports if "action_lacks" in health), None)
+    if freshest and lacking:
+        freshest = {**freshest, "action_lacks": lacking}
     return {**freshest, "disarmed_on": chains} if freshest and chains else freshest
 
 
@@ -111,6 +116,12 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
         findings.append(StreamFinding(STOPPED_REASONS[health["state"]], _describe_stall(health)))
     if chains := ", ".join(map(str, health.get("disarmed_on", ()))):
         summary = f"An alarm would have no effect on chain {chains}, which rejects this execution's results."
+        findings.append(StreamFinding(Reason.STREAM_DISARMED, summary))
+    if silent := [names.get(operator, operator) for operator in health.get("action_lacks", ())]:
+        summary = (
+            "The action on an alarm would use the latest operator table, which has no quorum without an answer from "
+            f"{_join(silent, len(silent))}. Restarting the execution does not help."
+        )
         findings.append(StreamFinding(Reason.STREAM_DISARMED, summary))
     if is_alarm_uncleared(health):
         summary = (
@@ -138,8 +149,13 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
     return findings
 
 
+def is_disarmed(health: StreamHealth) -> bool:
+    """Return True if the action on an alarm would be rejected, or would have no quorum."""
+    return "disarmed_on" in health or "action_lacks" in health
+
+
 def is_alarm_uncleared(health: StreamHealth) -> bool:
-    """Return True if an alarm has outlasted two actions. The first wait is normal while a delivery is pending."""
+    """Return True if an alarm's wait has grown. The first wait is normal for a pending delivery or a backlog."""
     return "alarm" in health and health["alarm"]["backoff_s"] > FIRST_BACKOFF_S
 
 
@@ -155,7 +171,7 @@ def describe_state(health: StreamHealth) -> str:
     """Return a phrase that completes the sentence "the stream is ..."."""
     if health.get("idle"):
         return f"idle: its handler returns no keys, and there has been no value for {health['silent_s']:,} s"
-    if health["state"] == "running" and "disarmed_on" in health:
+    if health["state"] == "running" and is_disarmed(health):
         return "disarmed: an alarm would have no effect"
     if health["state"] == "running" and "alarm" in health:
         if left_s := health["alarm"]["ends_in_s"]:

@@ -28,6 +28,11 @@ MAX_BLIND_TICKS = 2
 """The number of final ticks that an idle result may lack. With more, nobody was watching, and the phase fails."""
 FIRST_BACKOFF_S, DEFAULT_MAX_BACKOFF_S = 60, 3_600
 """The first and, by default, the longest wait before an alarm that has not cleared ends another execution."""
+MAX_BACKLOG_ACTIONS = 7
+"""The actions in a row before the wait grows, if batches of a backlog look like an action without effect.
+
+The next execution raises the alert, and schedules of release 0.7.0 may start only eight a day.
+"""
 UNTIL_FEATURE = "until"
 """The entry in an aggregator's `features` that shows that it ends streams at alarms."""
 
@@ -57,6 +62,22 @@ class Found(Generic[T]):
 def is_alarm(value: bytes) -> bool:
     """Return False for the encodings of False, 0, an empty list, and a string or bytes with only zero bytes."""
     return any(value) and value != EMPTY_LIST
+
+
+def fast_actions(depth: int) -> int:
+    """Return how often a `bool` or a number acts before its wait grows. Definitions up to 0.7.0 have no depth."""
+    return MAX_BACKLOG_ACTIONS if depth else 2
+
+
+def most_actions(duration_s: int, depth: int) -> int:
+    """Return how often an alarm that never clears can act within this time, with the default `max_backoff`."""
+    actions, time, wait_s = 0, 0, FIRST_BACKOFF_S
+    while time < duration_s:
+        actions += 1
+        if actions >= fast_actions(depth):
+            wait_s = min(2 * wait_s, DEFAULT_MAX_BACKOFF_S)
+        time += wait_s
+    return actions
 
 
 def encode_last_tick(tick: int, round: int, signed_value: bytes, signers: bytes, signature: bytes) -> bytes:

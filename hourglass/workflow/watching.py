@@ -47,10 +47,8 @@ def starts_by_watching(definition: WorkflowDefinition) -> bool:
 
 
 def acts_on_alarms(definition: WorkflowDefinition) -> bool:
-    """Return True if every first phase is a stream with `until`, and other phases follow. Its schedule renews it."""
-    return not definition.has_only_streams and all(
-        alarm_plan_of(definition.phases[index]) for index in definition.first_phases
-    )
+    """Return True if every first phase is a stream with `until`. A second execution would repeat its alarm."""
+    return all(alarm_plan_of(definition.phases[index]) for index in definition.first_phases)
 
 
 def watches_present(phase: PhaseDefinition) -> bool:

@@ -69,13 +69,13 @@ async def upkeep(service: TemplateService, after_s: int) -> None:
 async def test_the_keeper_makes_hourly_upkeeps_and_a_burst_until_its_daily_limit(tmp_path: Path) -> None:
     async with open_funded(tmp_path / "service", "keeper") as service:
         fresh = await service.schedules.get_overview(service.schedule)
-        assert fresh.starts_per_day == 30
+        assert fresh.starts_per_day == 36
         assert 90 < (fresh.lasts_until - await now(service)) / DAY_S < 200
-        for after_s in [HOUR_S] * 20 + [60] * 10:
+        for after_s in [HOUR_S] * 20 + [60] * 16:
             await upkeep(service, after_s)
         with pytest.raises(AssertionError, match="DailyLimitReached"):
             await service.start()
-        assert len(service.sent[Step.DELIVERY]) == 30
+        assert len(service.sent[Step.DELIVERY]) == 36
         assert (await service.schedules.get_overview(service.schedule)).credit_wei > ETHER
         await service.advance_to((await now(service) // DAY_S + 1) * DAY_S)
         await service.start()

@@ -1,16 +1,27 @@
 """Aggregators move a watcher or a stream to a new operator table once its own has lost its quorum."""
 
 import asyncio
+from dataclasses import replace
+from functools import partial
 
 import pytest
 from simulation.keeper_network import QUORUM, Run, keeper, now, simulate
 from simulation.unequal_network import SET
 
+from agent.signer.signer import OperatorKeys
+from aggregator import node as aggregator_node
 from hourglass import Context, Workflow
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
+from hourglass.chain.tables.acceptance import TableId
+from hourglass.records.stream_health import describe_problems
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_account_address
+from hourglass.testing.fakes.chain.table_facts import read_memory_table
+from hourglass.testing.memory_settings import operator_table_rows
+from hourglass.testing.node_files import new_account, operator_keys
 
 
 async def change_operators(run: Run, *, removed: int, stopped: int) -> None:
@@ -20,6 +31,16 @@ async def change_operators(run: Run, *, removed: int, stopped: int) -> None:
     ledger.publish_table(SET, ledger.latest_block.state.tables[SET][-1].operators[removed:], after_s=1)
     for agent in run.network.agents[:stopped]:
         await agent.stop()
+
+
+def fund_renewals(run: Run) -> None:
+    ledger, admin = run.network.ledger, run.network.admin
+    create = load_contract("Renewals").encode_call("create", (2**63, 2**63, 1))
+    trust = load_contract("Deliveries").encode_call(
+        "setStarter", renewal_account_address(admin.address), True
+    )
+    ledger.send(CallContract(RENEWALS, create, 2**63), admin)
+    ledger.send(CallContract(MemoryDeliveries(run.network.aggregator.chain).address, trust), admin)
 
 
 def statuses(run: Run) -> list[str]:
@@ -55,13 +76,7 @@ def test_a_stalled_stream_is_replaced_by_the_renewal_account_and_its_alert_ends(
         return 7
 
     async def script(run: Run) -> None:
-        ledger, admin = run.network.ledger, run.network.admin
-        create = load_contract("Renewals").encode_call("create", (2**63, 2**63, 1))
-        trust = load_contract("Deliveries").encode_call(
-            "setStarter", renewal_account_address(admin.address), True
-        )
-        ledger.send(CallContract(RENEWALS, create, 2**63), admin)
-        ledger.send(CallContract(MemoryDeliveries(run.network.aggregator.chain).address, trust), admin)
+        fund_renewals(run)
         await change_operators(run, removed=2, stopped=2)
         await asyncio.sleep(60)
         await run.record_alerts(130)
@@ -70,3 +85,120 @@ def test_a_stalled_stream_is_replaced_by_the_renewal_account_and_its_alert_ends(
     assert statuses(run) == ["RUNNING", "RUNNING"]
     assert run.tick_times[-1] >= 120
     assert not run.alerts
+
+
+@pytest.mark.parametrize("is_scheduled", [False, True])
+def test_a_workflow_with_only_an_until_stream_completes_once_for_one_alarm(is_scheduled: bool) -> None:
+    solo = Workflow("solo")
+
+    @solo.continuous(**QUORUM, interval="12s", timeout="1h", until=True)
+    async def scan(ctx: Context) -> bool:
+        return 220 < now() < 250
+
+    if is_scheduled:
+        solo.every("12s")
+
+    async def script(run: Run) -> None:
+        fund_renewals(run)
+        await change_operators(run, removed=1, stopped=1)
+        await run.reboot(1, 90, True)
+
+    assert len(simulate(solo, 290, script).times("WorkflowCompleted")) == 1
+
+
+@pytest.mark.parametrize(
+    ("rejecting", "expected"), [(31_337, ["CANCELLED", "RUNNING"]), (8_453, ["RUNNING"])]
+)
+def test_only_the_source_chains_rejection_restarts_a_watcher(
+    rejecting: int, expected: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def script(run: Run) -> None:
+        async def read(chain_id: int, table: TableId) -> TableFacts:
+            facts = await read_memory_table(run.network.aggregator.chain, table)
+            return replace(facts, is_disabled=chain_id == rejecting and facts.timestamp < facts.latest)
+
+        checks = {chain_id: partial(read, chain_id) for chain_id in (31_337, 8_453)}
+        monkeypatch.setattr(
+            aggregator_node, "Contracts", partial(aggregator_node.Contracts, table_checks=checks)
+        )
+        await run.network.aggregator.stop()
+        run.start_aggregator()
+        await change_operators(run, removed=0, stopped=0)
+        await asyncio.sleep(50)
+        await run.record_alerts(110)
+
+    run = simulate(keeper(list, is_scheduled=True), 110, script)
+    assert statuses(run) == expected
+    assert not run.alerts
+
+
+def test_an_alarm_during_a_restarts_simulation_prevents_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    prepare, alarm = MemoryRenewals.prepare_restart, []
+
+    async def script(run: Run) -> None:
+        async def prepare_until_alarm(*arguments: object) -> object:
+            ready = await prepare(*arguments)
+            alarm.append(7)
+            while not any("alarm" in stream["health"] for stream in run.node.report.streams()):
+                await asyncio.sleep(0.01)
+            return ready
+
+        monkeypatch.setattr(MemoryRenewals, "prepare_restart", prepare_until_alarm)
+        await change_operators(run, removed=2, stopped=0)
+
+    assert statuses(simulate(keeper(alarm.copy, is_scheduled=True), 140, script))[0] == "COMPLETED"
+
+
+async def admit(run: Run, *stakes: int) -> list[OperatorKeys]:
+    """Publish a table with further operators, whose agents do not run yet."""
+    await asyncio.sleep(30)
+    newcomers = [operator_keys(new_account(), [SET], ()) for _ in stakes]
+    rows = operator_table_rows(SET, [*[20] * 5, *stakes], [keys for _, keys in run.signers] + newcomers)
+    run.network.ledger.publish_table(SET, rows, after_s=1)
+    return newcomers
+
+
+def test_a_watcher_is_disarmed_until_the_newcomer_that_its_action_needs_answers() -> None:
+    async def script(run: Run) -> None:
+        (newcomer,) = await admit(run, 60)
+        await run.record_alerts(150)
+        assert run.alerts.keys() == {"HourglassStreamDisarmed"}
+        health = run.node.report.streams()[0]["health"]
+        (silent,) = health["action_lacks"]
+        assert "an answer from Nora." in describe_problems(health, {silent: "Nora"})[0].summary
+        run.start_agent(newcomer, run.workflow, 0.05)
+        await asyncio.sleep(30)
+        assert not describe_problems(run.node.report.streams()[0]["health"], {})
+
+    assert simulate(keeper(lambda: [7] if now() > 200 else [], is_scheduled=True), 260, script).times(
+        "Delivered"
+    )
+
+
+@pytest.mark.parametrize("interval_s", [12, 120])
+def test_newcomers_whose_agents_run_raise_no_alert_even_after_an_aggregators_restart(interval_s: int) -> None:
+    async def script(run: Run) -> None:
+        for newcomer in await admit(run, 34, 34):
+            run.start_agent(newcomer, run.workflow, 0.05)
+        await run.record_alerts(150 + 3 * interval_s)
+        await run.network.aggregator.stop()
+        run.start_aggregator()
+        await run.record_alerts(250 + 6 * interval_s)
+
+    run = simulate(keeper(list, is_scheduled=True, interval=interval_s, timeout="1h"), 0, script)
+    assert statuses(run) == ["RUNNING"]
+    assert not run.alerts
+
+
+def test_a_reboot_beside_a_silent_newcomer_alerts_and_the_watcher_acts_once_it_answers() -> None:
+    async def script(run: Run) -> None:
+        (newcomer,) = await admit(run, 60)
+        await asyncio.gather(run.reboot(0, 90, True), run.reboot(1, 90, True))
+        await asyncio.sleep(30)
+        await run.record_alerts(240)
+        assert run.alerts.keys() & {"HourglassStreamDisarmed", "HourglassStreamNotStarted"}
+        run.start_agent(newcomer, run.workflow, 0.05)
+
+    assert simulate(keeper(lambda: [7] if now() > 280 else [], is_scheduled=True), 350, script).times(
+        "Delivered"
+    )

@@ -187,8 +187,8 @@ class SchedulePlanner:
             plan.steps.append(Step(chain_id, text, start))
 
     async def _describe_new_limits(self, creator: ScheduleCreator, rule: WorkflowStartRules) -> str:
-        limits = await creator.fit_limits(self.version, rule) if creator.has_default_limit else creator.limits
         timed = next(iter(rule.times), None)
+        limits = await creator.fit_limits(self.version, timed)
         start_wei, _ = await estimate_start(self.account.chain, self.version, creator.creator, timed, limits)
         allowance = f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
         return _describe(limits) + allowance
@@ -200,16 +200,15 @@ class SchedulePlanner:
 
         The starts that `publish` sends ignore the limits, so the next occurrence would be the first to fail.
         """
+        timed = next(iter(rule.times), None)
         if existing is None:
-            initiator, balance_wei, limits = creator.creator, creator.deposit_wei, creator.limits
-            if creator.has_default_limit:
-                limits = await creator.fit_limits(self.version, rule)
+            initiator, balance_wei = creator.creator, creator.deposit_wei
+            limits = await creator.fit_limits(self.version, timed)
         elif is_active(existing) and existing.limits is not None:
             initiator, balance_wei = existing.schedule, await self._spendable_wei(existing)
             limits = _with_budget(existing.limits, self.budget)
         else:
             return
-        timed = next(iter(rule.times), None)
         warnings = await find_funding_warnings(
             self.account.chain, self.version, initiator, timed, limits, balance_wei, is_declared=True
         )

@@ -1,6 +1,6 @@
 """Deploys pull oracles for a stream's values."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.table_rule import TableLimits
@@ -11,11 +11,13 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.consumer_lookup import read_consumers
 from hourglass.operations.feeds.bounds import Bounds
 from hourglass.operations.feeds.limits import avs_table_age, choose_min_stake, parse_table_age
 from hourglass.operations.feeds.site import DeployedContract, Site
 from hourglass.operations.feeds.subscribing import connect_consumer, require_policy_of
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
+from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime, OperatorSetId, PhaseIndex
@@ -44,7 +46,7 @@ class FeedOptions:
     min_stake: int | None = None
     max_table_age: str | None = None
     keeps_earlier: bool = True
-    """Return a feed that these options deployed with the defaults of releases up to 0.7.0, if there is one."""
+    """Return a feed that these options deployed with the defaults of releases up to 0.7.0, if it is connected."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,16 +132,9 @@ async def _deploy_feed(
         )
 
     earlier = earlier_limits(options, stream_phase, state)
-    if (
-        options.keeps_earlier
-        and earlier != limits
-        and await payer.chain.has_code(compute_create2_address(encode(earlier)))
-    ):
+    old, new = compute_create2_address(encode(earlier)), compute_create2_address(encode(limits))
+    if options.keeps_earlier and old != new and await _keeps_earlier_feed(site, registered, index, old, new):
         limits = earlier
-        payer.progress.note(
-            "! This feed exists with an earlier release's limits, under which a late operator table can stop it. To "
-            "deploy a successor, pass another --max-table-age, such as the AVS's `max_staleness_s`."
-        )
     if warning := expiry_warning(
         limits.max_age_s, stream_phase, state, (await source_chain.head()).timestamp
     ):
@@ -153,6 +148,32 @@ async def _deploy_feed(
             site.source, registered, index, Consumer(deployed.address, chain_id=site.destination_id)
         )
     return StreamFeed(deployed, stream_phase.name, limits.min_stake, limits.max_age_s)
+
+
+async def _keeps_earlier_feed(
+    site: Site, registered: RegisteredWorkflow, index: PhaseIndex, old: Address, new: Address
+) -> bool:
+    """Return True if, of the two variants, the creator last connected the earlier one. Anyone can deploy either."""
+    chain, progress = site.target.chain, site.target.progress
+    if not await chain.has_code(old):
+        return False
+    async for version in versions_newest_first(
+        site.source.chain, registered.creator, registered.definition.name
+    ):
+        consumer = (await read_consumers(site.source, version)).get((index, chain.chain_id))
+        if consumer is not None and consumer.account == new:
+            return False
+        if consumer is not None and consumer.account == old:
+            progress.note(
+                "! This feed exists with an earlier release's limits, under which a late operator table can stop it. "
+                "To deploy a successor, pass another --max-table-age, such as the AVS's `max_staleness_s`."
+            )
+            return True
+    progress.note(
+        f"! {old} is this feed with an earlier release's limits. It is not connected, and anyone could have deployed "
+        f"it, so this command uses {new}. If the earlier feed is yours, it keeps working."
+    )
+    return False
 
 
 def check_format(phase: PhaseDefinition, has_policy: bool) -> None:
@@ -220,7 +241,7 @@ def _needed_age(phase: PhaseDefinition, state: OperatorSetState) -> int:
 def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, now: ChainTime) -> str:
     """Return a warning if the maximum table age could make the feed reject valid values, or an empty string."""
     limit = f"The feed accepts an operator table for {age_s / DAY_S:g} days"
-    if state.reference_timestamp is not None and now > state.reference_timestamp + age_s:
+    if replace(state, max_staleness_s=0, max_table_age_s=age_s).is_stale(now):
         return f"{limit}, and the latest one is older. It accepts no value until a new table is published."
     if state.renewed_every_s + phase.timeout_s > age_s:
         return (

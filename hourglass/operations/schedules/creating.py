@@ -145,12 +145,10 @@ class ScheduleCreator:
         not exist yet. Raises ConfigError or ChainError.
         """
         workflow = await self._latest_workflow()
-        if self.has_default_limit:
-            fitted = replace(self, limits=await self.fit_limits(workflow, starts), has_default_limit=False)
-            return await fitted.create(starts, again=again, renewal_deposit_wei=renewal_deposit_wei)
         await self._require_minimum_value_support(starts.events)
         await self.account.sender.finish_previous_run()
-        planned = await self._plan_schedules(starts, () if again else await self.reusable_schedules())
+        existing = () if again else await self.reusable_schedules()
+        planned = await self._plan_with_own_limits(workflow, starts, existing)
         new = [plan for plan in planned if plan.existing is None]
         for plan in new:
             if plan.refusal:
@@ -164,22 +162,27 @@ class ScheduleCreator:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
         return ScheduleCreation(tuple(created), renewal_wei)
 
-    async def fit_limits(self, workflow: RegisteredWorkflow, starts: WorkflowStartRules) -> SpendingLimits:
-        """Raise the daily limit, so that neither fees nor alarms stop a schedule on a busy day."""
+    async def fit_limits(self, workflow: RegisteredWorkflow, timing: Schedule | None) -> SpendingLimits:
+        """Return one schedule's limits, with a default that covers a busy day. `timing` is None for events."""
         chain, initiator = self.account.chain, self.account.address
-        is_monitor = starts.times and any(map(alarm_plan_of, workflow.definition.phases))
-        if not is_monitor and await FeeVault.find(chain) is None:
+        is_monitor = timing is not None and any(map(alarm_plan_of, workflow.definition.phases))
+        if not self.has_default_limit or (not is_monitor and await FeeVault.find(chain) is None):
             return self.limits
-        per_day_wei = self.limits.per_day_wei
-        for timing in (*starts.times, *([None] if starts.events or starts.results else [])):
-            start_wei, price_wei = await estimate_start(chain, workflow, initiator, timing, self.limits)
-            price_wei = min(price_wei, self.limits.max_gas_price_wei)
-            fee_wei = start_wei - START_GAS * price_wei
-            wanted_wei = default_daily_limit(
-                workflow.definition, timing, self.deposit_wei, fee_wei, price_wei
-            )
-            per_day_wei = max(per_day_wei, wanted_wei)
-        return replace(self.limits, per_day_wei=per_day_wei)
+        start_wei, price_wei = await estimate_start(chain, workflow, initiator, timing, self.limits)
+        price_wei = min(price_wei, self.limits.max_gas_price_wei)
+        fee_wei = start_wei - START_GAS * price_wei
+        wanted_wei = default_daily_limit(workflow.definition, timing, self.deposit_wei, fee_wei, price_wei)
+        return replace(self.limits, per_day_wei=max(self.limits.per_day_wei, wanted_wei))
+
+    async def _plan_with_own_limits(
+        self, workflow: RegisteredWorkflow, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]
+    ) -> list[_PlannedSchedule]:
+        groups = [WorkflowStartRules((timing,)) for timing in starts.times]
+        planned = []
+        for group in filter(len, (*groups, replace(starts, times=()))):
+            limits = await self.fit_limits(workflow, next(iter(group.times), None))
+            planned += await replace(self, limits=limits)._plan_schedules(group, existing)
+        return planned
 
     async def _plan_renewal_deposit(
         self, workflow: RegisteredWorkflow, requested_wei: int, has_new_schedule: bool
@@ -312,9 +315,8 @@ class ScheduleCreator:
             raise ConfigError(Reason.INSUFFICIENT_FUNDS, detail)
         # A declared schedule's warnings are part of its plan.
         for plan in () if self.is_declared else new:
-            await warn_about_funding(
-                self.account, workflow, payer, plan.schedule, self.limits, self.deposit_wei
-            )
+            limits = await self.fit_limits(workflow, plan.schedule)
+            await warn_about_funding(self.account, workflow, payer, plan.schedule, limits, self.deposit_wei)
 
     async def _authorize_starter(self, schedule: Address) -> None:
         """Authorize the schedule as a starter, so that consumers accept its executions.

@@ -15,7 +15,7 @@ from hourglass.extensions.schedules.contracts.renewals import (
     Renewals,
     open_renewals,
 )
-from hourglass.extensions.schedules.contracts.status import format_ether
+from hourglass.extensions.schedules.contracts.status import format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies, explain_unlisted_starter
@@ -121,9 +121,10 @@ async def explain_missing_cover(
     """Return why a replacement of the workflow's streams would fail, or "" if it works or is never needed."""
     if not any(phase.is_stream for phase in definition.phases) or not await can_reject_tables(chain, network):
         return ""
-    if acts_on_alarms(definition):
-        return ""  # Its schedule renews it.
     gap = f"If a chain disables or skips the operator table of {definition.name}, no replacement starts"
+    if acts_on_alarms(definition):
+        obstacle = await _explain_missing_restart(chain, network, creator, definition.name)
+        return obstacle and f"{gap}, because {obstacle}."
     command = f"`hourglass schedule renewals {definition.name} --deposit ETHER`"
     if not definition.has_only_streams:
         return f"{gap}, because it would repeat the other phases. Move the streams to their own workflow."
@@ -141,6 +142,25 @@ async def explain_missing_cover(
         return f"{gap}, because the renewal account {account.address} {shortfall}."
     unlisted = await explain_unlisted_starter(chain, network, creator, definition, account.address, progress)
     return unlisted and f"A replacement of {definition.name} would not reach every feed. {unlisted}"
+
+
+async def _explain_missing_restart(
+    chain: EvmChain, network: NetworkConfig, creator: Address, name: str
+) -> str:
+    """Return why a watcher's timed schedules, present or future, could not restart it, or ""."""
+    if (renewals := open_renewals(chain, network.chain)) is None:
+        return "the network file lacks `chain.schedules` or `chain.deliveries`"
+    schedules = renewals.schedules
+    if not await schedules.can_restart_watchers():
+        return (
+            "the network's `Schedules` is from an earlier release. Move to the one from `hourglass deploy schedules`, "
+            "or run `hourglass workflow cancel` when that happens"
+        )
+    for overview in await schedules.list_timed_overviews():
+        is_own = (overview.owner, overview.creator, overview.workflow) == (creator, creator, name)
+        if is_own and is_active(overview) and await schedules.allows_overlaps(overview.schedule):
+            return f'schedule {overview.schedule} has overlap="start". Replace it with one that has overlap="wait"'
+    return ""
 
 
 async def _explain_shortfall(

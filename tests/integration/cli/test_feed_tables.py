@@ -64,7 +64,13 @@ class Service:
         options = "--key", str(folder / "owner.key"), "--network", str(folder / "network.yaml")
         policy = await command("deploy", "policy", "price", "--delay=2d", "--owner", owner, *options)
         deploy = "deploy", "stream-feed", "price", "--policy", policy["policy"], "--connect", *options
+        # The CREATE2 factory ignores the sender, so a deployment without --connect is the same as a stranger's.
+        unconnected = [word for word in deploy if word != "--connect"]
+        with patch.object(stream_feeds, "choose_limits", stream_feeds.earlier_limits):
+            planted = await command(*unconnected, "--decimals=2")
         default = await command(*deploy, "--decimals=2")
+        assert planted["feed"] != default["feed"] == (await command(*deploy, "--decimals=2"))["feed"]
+        await command(*unconnected)  # the new variant of the earlier feed below
         assert await self.grades() == {"passes"}
         with patch.object(stream_feeds, "choose_limits", stream_feeds.earlier_limits):
             earlier = await command(*deploy)

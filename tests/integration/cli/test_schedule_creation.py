@@ -142,6 +142,20 @@ async def test_a_monitors_default_daily_limit_admits_a_busy_day(
             assert ("--per-day" in notes) == (row is blocked)
 
 
+async def test_each_schedule_of_a_workflow_gets_its_own_default_limit(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with shared_chain.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
+        user, fee_wei = User(tmp_path, chain, deployed), 10**17
+        await open_vault(evm(world), world.admin, replace(PRICES, workflow_fee=0, phase_fee=fee_wei))
+        (tmp_path / "often.py").write_text(WORKFLOW.format(deliver_to="").replace('"1h"', '"1m"'))
+        await user.ask("workflow", "register", "often.py")
+        made = await user.ask("schedule", "create", "often.py", "--deposit=1", "--max-gas-price=0.01")
+        schedules = EvmSchedules(evm(world), deployed.schedules)
+        limits = [await schedules.limits(Address.parse(row["schedule"])) for row in made]
+        assert [limit.per_day_wei // fee_wei for limit in limits] == [1_800, 2, 30]
+
+
 async def test_consumers_refuse_another_account_s_schedule_until_the_creator_trusts_it(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:

@@ -6,10 +6,13 @@ import pytest
 from simulation.keeper_network import keeper
 
 from aggregator.attempt.alarm_backoff import AlarmBackoff, find_alarm_backoff
+from hourglass.extensions.schedules.contracts.budget import SPARE_STARTS, default_daily_limit
+from hourglass.records.stream_health import is_alarm_uncleared
 from hourglass.workflow.alarms import Found, encode_found
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionState, PhaseState
 from hourglass.workflow.history import History
+from hourglass.workflow.schedules import DAY_S
 from hourglass.workflow.streams import StreamValue
 from hourglass.workflow.value_codecs import BOOL, INT, INTS
 
@@ -35,22 +38,26 @@ def completion(result: bytes) -> PhaseCompleted:
     return PhaseCompleted(**dict.fromkeys(PhaseCompleted.__slots__) | {"result": result})
 
 
-def wait_s(earlier: Sequence[ExecutionState], max_backoff: str = "1h") -> int | None:
+def wait_s(earlier: Sequence[ExecutionState], max_backoff: str = "1h", depth: int = 3) -> int | None:
     current = ended(10**6, None)
     executions = {execution.execution_id: execution for execution in (*earlier, current)}
     history = History(executions, names={V1: "keeper", V2: "keeper"})
-    backoff = find_alarm_backoff(history, current, 0, keeper(max_backoff=max_backoff).compile().phases[0])
+    backoff = find_alarm_backoff(
+        history, current, 0, keeper(max_backoff=max_backoff, depth=depth).compile().phases[0]
+    )
     return backoff and backoff.wait_s
 
 
 @pytest.mark.parametrize(
-    ("alarm", "short_waits"), [(INTS.encode([7]), 1), (TRUE, 9)], ids=["list", "backlog"]
+    ("alarm", "depth", "short_waits"),
+    [(INTS.encode([7]), 3, 1), (TRUE, 3, 6), (TRUE, 0, 1)],
+    ids=["list", "backlog", "earlier definition"],
 )
-def test_the_wait_doubles_up_to_its_limit_and_stays_there(alarm: bytes, short_waits: int) -> None:
+def test_the_wait_doubles_up_to_its_limit_and_stays_there(alarm: bytes, depth: int, short_waits: int) -> None:
     executions, time, waits = [], 0, []
     for _ in range(23 + short_waits):
         executions.append(ended(time, alarm))
-        waits.append(wait_s(executions))
+        waits.append(wait_s(executions, depth=depth))
         time += waits[-1] + 12
     assert waits == [*[60] * short_waits, 120, 240, 480, 960, 1_920, *[3_600] * 18]
 
@@ -66,8 +73,8 @@ def test_the_wait_doubles_up_to_its_limit_and_stays_there(alarm: bytes, short_wa
         pytest.param([ended(run * 36) for run in range(12)], 60, id="cleared and came back early"),
         pytest.param([ended(hour * 3_600) for hour in range(20)], 60, id="hourly upkeep"),
         pytest.param([ended(run * 60, action=INTS.encode([run])) for run in range(12)], 60, id="progress"),
-        pytest.param([ended(run * 900, ticks=1) for run in range(13)], 960, id="slow action"),
-        pytest.param([ended(run * 60, INT.encode(5 + run)) for run in range(10)], 120, id="drifting number"),
+        pytest.param([ended(run * 900, ticks=1) for run in range(10)], 960, id="slow action"),
+        pytest.param([ended(run * 60, INT.encode(5 + run)) for run in range(7)], 120, id="drifting number"),
     ],
 )
 def test_only_a_repetition_of_the_same_work_lengthens_the_wait(
@@ -83,3 +90,17 @@ def test_a_limit_of_zero_turns_the_backoff_off() -> None:
 def test_a_list_with_other_items_waits_only_for_the_first_backoff() -> None:
     backoff = AlarmBackoff(0, INTS.encode([7]), 3_600)
     assert [backoff.wait_for(StreamValue(0, 1, INTS.encode(items))) for items in ([7], [7, 9])] == [3_600, 60]
+
+
+@pytest.mark.parametrize(("depth", "worst_day"), [(0, 29), (3, 34)])
+def test_a_persistent_alarm_alerts_within_eight_starts_and_fits_the_default_limit(
+    depth: int, worst_day: int
+) -> None:
+    times, executions = [0], []
+    while times[-1] < 4 * DAY_S:
+        executions.append(ended(times[-1]))
+        times.append(times[-1] + wait_s(executions, depth=depth))
+    assert is_alarm_uncleared({"alarm": {"backoff_s": times[7] - times[6]}})
+    assert max(sum(first <= time < first + DAY_S for time in times) for first in times) == worst_day
+    workflow = keeper(is_scheduled=True, timeout="2d", depth=depth)
+    assert default_daily_limit(workflow.compile(), workflow.schedules[0], 0, 1, 0) == worst_day + SPARE_STARTS

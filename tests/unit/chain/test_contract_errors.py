@@ -151,6 +151,7 @@ def test_no_reason_stands_for_an_error_that_no_contract_has() -> None:
         "EventSchedule",
         "ExecutionCover",
         "StreamFeed",
+        "GuardedStreamFeed",
         "GuardedRemoteDeliveries",
         "Guard",
         "TrustPolicy",

@@ -8,8 +8,10 @@ from dataclasses import dataclass, replace
 from math import ceil
 
 from hourglass.chain.fees.streams import StreamRate
+from hourglass.workflow.alarms import most_actions
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules import (
+    DAY_S,
     Overlap,
     RecentSpending,
     Schedule,
@@ -18,6 +20,7 @@ from hourglass.workflow.schedules import (
     longest_stream_s,
     occurrences_per_day,
 )
+from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.watching import is_watcher
 
 START_GAS = 400_000
@@ -28,6 +31,8 @@ BUSY_DAY_STARTS = 24
 """The starts of a busy day, if alarms or events cause them."""
 LIMIT_MARGIN = 1.25
 """The default limit's room for late starts, renewals and higher prices."""
+SPARE_STARTS = 2
+"""The starts in addition to a persistent alarm's actions: the execution that is still waiting, and one renewal."""
 GAS_SPIKE_FACTOR = 100
 """The default limit also covers the gas of one start at this multiple of the current price."""
 RESERVED_STARTS = 6
@@ -95,6 +100,10 @@ def default_daily_limit(
     The limit may exceed the deposit, so that a top-up is enough to restart a schedule that began with little ether.
     """
     starts = ceil(max(1, busy_day_starts(definition, timing)) * LIMIT_MARGIN)
+    depths = [plan.depth for plan in map(alarm_plan_of, definition.phases) if plan]
+    if timing is not None and depths:
+        worst = most_actions(DAY_S, max(depths)) + SPARE_STARTS
+        starts = max(starts, min(worst, ceil(occurrences_per_day(timing))))
     gas_wei = START_GAS * gas_price_wei
     return max(deposit_wei // DEFAULT_DEPOSIT_DAYS, starts * (fee_wei + gas_wei) + GAS_SPIKE_FACTOR * gas_wei)
 

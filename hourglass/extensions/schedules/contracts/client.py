@@ -378,6 +378,15 @@ class EvmSchedules(LogBasedSchedules):
             await self._with_minimum_value(found[0]) if for_events else found[0]
         )
 
+    async def can_restart_watchers(self) -> bool:
+        """Return True if the factory's timed schedules have `renew`, which those up to release 0.7.0 lack."""
+        try:
+            (implementation,) = await self._read_factory("timedSchedule")
+        except RevertedError:
+            return False
+        code = await self.chain.rpc.request("eth_getCode", str(Address(implementation)), "latest")
+        return _timed_schedule_contract().encode_call("renew", bytes(32))[:4] in bytes.fromhex(code[2:])
+
     async def allows_overlaps(self, schedule: Address) -> bool:
         """Return True if a time-based schedule starts an occurrence even while its last execution is running."""
         return (await self.timing(schedule)).overlap is Overlap.START

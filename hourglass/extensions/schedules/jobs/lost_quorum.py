@@ -1,4 +1,4 @@
-"""Decides whether a stream should move to a newer operator table because operators have left. Does no I/O."""
+"""Compares the quorums of a stream's operator table and of the latest one. Does no I/O."""
 
 from collections.abc import Set
 
@@ -16,10 +16,27 @@ def restores_quorum(
     Members that are new, or have a new key, may not run an agent yet. They count only for a stream that has stalled,
     because that stream has nothing to lose.
     """
-    kept = {member for member in old.members & new.members if _key_of(old, member) == _key_of(new, member)}
+    kept = _unchanged_members(old, new)
     present = kept - absent
     expected = present | (new.members - kept) if is_stalled else present
     return not _has_quorum(old, present, threshold) and _has_quorum(new, expected, threshold)
+
+
+def find_lacking_operators(
+    old: AnyTable, new: AnyTable, threshold: BasisPoints, absent: Set[Address], outsiders: Set[Address]
+) -> list[Address]:
+    """Return the new table's silent members, largest first, or nothing if the others have a quorum.
+
+    `outsiders` answer the stream, but cannot sign under the old table.
+    """
+    live = new.members & ((old.members - absent) | (outsiders - _unchanged_members(old, new)))
+    if _has_quorum(new, live, threshold):
+        return []
+    return sorted(new.members - live, key=lambda member: (new.weight_of([member]), member), reverse=True)
+
+
+def _unchanged_members(old: AnyTable, new: AnyTable) -> set[Address]:
+    return {member for member in old.members & new.members if _key_of(old, member) == _key_of(new, member)}
 
 
 def _key_of(table: AnyTable, member: Address) -> object:

@@ -26,6 +26,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
+from hourglass.extensions.schedules.jobs.action_quorum import ActionQuorum
 from hourglass.extensions.schedules.jobs.lost_quorum import restores_quorum
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import STOPPED_REASONS
@@ -55,7 +56,7 @@ class Stream(NamedTuple):
     payload_hash: bytes
     operator_set: OperatorSetId
     starter: Address | None = None
-    """The initiator of a watcher, which alone can restart it. None for a workflow that has only streams."""
+    """The initiator of a watcher, which alone can restart it. None for any other stream."""
 
 
 class _Running(NamedTuple):
@@ -66,6 +67,7 @@ class _Running(NamedTuple):
     version: int
     table: TableId
     key: StreamKey
+    action: ActionQuorum | None
 
 
 @dataclass(slots=True, eq=False)
@@ -112,6 +114,7 @@ class RenewalWork(Work[DueRenewal]):
             await asyncio.sleep(SCAN_INTERVAL_S)
             due = {key: item for key, item in self.due.items() if item.progress.is_in_flight}
             for stream, executions in (await self._drop_revoked(await self._list_streams())).items():
+                await self._check_actions(executions)
                 table = await self._find_better_table(stream, executions)
                 if table := table or await self._find_table_with_quorum(stream, executions):
                     fresh = DueRenewal(stream, table, executions, RetryState(self.now, RETRY_POLICY))
@@ -121,6 +124,14 @@ class RenewalWork(Work[DueRenewal]):
             self.due = due
             if due:
                 self.wakeup.set()
+
+    async def _check_actions(self, executions: list[_Running]) -> None:
+        for running in executions:
+            if running.action is None or (driver := running.attempt.driver) is None:
+                continue
+            latest = await self._read_latest_members(running.stream.operator_set)
+            if latest is not None and latest.reference_timestamp >= running.table.timestamp:
+                running.action.update(driver, latest, self.now)
 
     def _extend_turns(self, due: dict[tuple[Stream, TableId], DueRenewal]) -> None:
         """Give another aggregator a new turn after each renewal, because it sends a creator's one at a time."""
@@ -196,7 +207,10 @@ class RenewalWork(Work[DueRenewal]):
         table = TableId(started.operator_set, started.reference_timestamp)
         stream = Stream(*identity, started.operator_set, execution.initiator if is_watching else None)
         key = execution.workflow_id, started.phase_index, stream.payload_hash
-        return _Running(stream, execution_id, execution.initiator, attempt, workflow.version, table, key)
+        action = ActionQuorum.for_workflow(workflow, started.operator_set) if is_watching else None
+        return _Running(
+            stream, execution_id, execution.initiator, attempt, workflow.version, table, key, action
+        )
 
     def _list_rejections(self, executions: list[_Running]) -> list[tuple[ChainId, StreamKey]]:
         """Return each chain and phase for which the chain or its feed rejects all tables of the newest version."""
@@ -205,6 +219,10 @@ class RenewalWork(Work[DueRenewal]):
         current = [running for running in executions if running.version == newest]
         tables = {running.table for running in current}
         keys = dict.fromkeys(running.key for running in current)
+        if current[0].stream.starter is not None:
+            # Only the source chain verifies a watcher's result under the watcher's table.
+            source = self.source.chain.chain_id
+            return [(source, key) for key in keys if source in self.tables.chains_rejecting(tables)]
         return [(chain_id, key) for key in keys for chain_id in self.tables.chains_rejecting(tables, key)]
 
     def _would_help(self, table: TableId, executions: list[_Running]) -> bool:
@@ -319,6 +337,9 @@ class RenewalWork(Work[DueRenewal]):
             return
         if self.stopping.is_set():
             return
+        if item.stream.starter is not None and any(map(self._is_about_to_act, item.executions)):
+            item.progress.record_rejection(self.now, "A restart would discard an alarm.")
+            return
         try:
             receipt = await self.send(ready)
         except RevertedError as error:
@@ -328,6 +349,15 @@ class RenewalWork(Work[DueRenewal]):
         item.is_sent_here = True
         item.progress.mark_done(self.now)
         log.info("renewed a stream", gas_used=receipt.gas_used, **self.log_fields(item))
+
+    def _is_about_to_act(self, running: _Running) -> bool:
+        """Return True if a watcher has an alarm or a result that its own table can still bring on-chain."""
+        driver = running.attempt.driver
+        if driver is None or self.tables.is_rejected(running.table, self.source.chain.chain_id):
+            return False
+        health = driver.stream_health()
+        has_alarm = health is not None and "alarm" in health and health["state"] not in STOPPED_REASONS
+        return has_alarm or driver.session.decision is not None
 
     async def _prepare(self, item: DueRenewal) -> StartOccurrence | StartRejection:
         stream = item.stream

@@ -671,6 +671,8 @@ async def test_a_watchers_schedule_restarts_it_once_after_its_table_is_disabled(
             new.initiator, new.execution_id, world.account(ALICE).address
         )
         assert again.detail == "NoNewerTable()"
+        _, notes = await world.run(ALICE, "schedule create keeper --every 7d --overlap start --deposit 1")
+        assert 'has overlap="start"' in notes
 
 
 async def test_an_earlier_schedule_cannot_restart_a_watcher_and_the_remedy_is_named(tmp_path: Path) -> None:
@@ -686,3 +688,6 @@ async def test_an_earlier_schedule_cannot_restart_a_watcher_and_the_remedy_is_na
             world.account(ALICE).address,
         )
         assert f"hourglass workflow cancel {started['execution']}" in rejection.detail
+        await world.send(ALICE, RegisterWorkflow(keeper(timeout="1h").compile()))
+        _, notes = await world.run(ALICE, "schedule create keeper --every 7d --deposit 1")
+        assert "`Schedules` is from an earlier release" in notes

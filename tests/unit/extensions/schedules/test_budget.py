@@ -23,6 +23,7 @@ from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.schedules import DAY_S, RecentSpending
+from hourglass.workflow.watching import acts_on_alarms
 
 NOW = 20_000 * DAY_S
 RATE = StreamRate(FEES.stream_fee_per_second, FEES.stream_gas_allowance, per_tick=FEES.stream_fee_per_tick)
@@ -63,7 +64,8 @@ def test_a_busy_day_with_four_hours_at_200_gwei_fits_without_any_refund(service:
     in_spike = max(1, starts // 6)
     day_wei = (starts - in_spike) * service.start_wei() + in_spike * service.start_wei(200)
     assert day_wei <= min(service.usage.per_day_wei, service.deposit_wei)
-    assert service.usage.per_day_wei < 31 * service.start_wei(), "the limit bounds abuse"
+    most = 36 if acts_on_alarms(service.funding.definition) else 30
+    assert service.usage.per_day_wei < (most + 1) * service.start_wei(), "the limit bounds abuse"
 
 
 def test_a_fresh_deposit_raises_no_alert_and_refunds_count_as_ether(service: Service) -> None:
