@@ -575,8 +575,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: aggregator-1, workflow: "0x07", problem: stream_disarmed}
             exp_annotations:
-              summary: "A stream of workflow 0x07 is watching, but its action would be rejected."
-              description: "`hourglass health URL` shows the execution. Its owner must restart it, or publish a trusted version."
+              summary: "A stream of workflow 0x07 is watching, but its action would fail."
+              description: "`hourglass health URL` shows why. Start the agents that it names, or else restart with a trusted version."
       - eval_time: 90s
         alertname: HourglassAlarmNotCleared
         exp_alerts:

@@ -188,8 +188,8 @@ RULES = (
         _has_stream_problem("stream_disarmed"),
         STREAM_ALERT_S,
         AlertSeverity.CRITICAL,
-        "A stream of workflow {{ $labels.workflow }} is watching, but its action would be rejected.",
-        "`hourglass health URL` shows the execution. Its owner must restart it, or publish a trusted version.",
+        "A stream of workflow {{ $labels.workflow }} is watching, but its action would fail.",
+        "`hourglass health URL` shows why. Start the agents that it names, or else restart with a trusted version.",
     ),
     Rule(
         "HourglassAlarmNotCleared",

@@ -30,6 +30,7 @@ pytestmark = pytest.mark.processes
 
 HOUR_S, REQUIRED = 3_600, 50 * ETHER
 STALENESS_S = 12 * DAY_S + 13 * HOUR_S
+DEALLOCATION_BLOCKS = 51
 STREAM = workflow(
     "continuous", interval="1s", keep="latest", tolerance="1%", sign_definition=True, required_stake=REQUIRED
 )
@@ -121,6 +122,7 @@ class Service:
             await launch.send(
                 launch.account(name), MANAGER, manager, "modifyAllocations", launch.address(name), shares
             )
+        await launch.source.request("anvil_mine", hex(DEALLOCATION_BLOCKS))
 
 
 async def check_late_table(service: Service, table: Any) -> None:
