@@ -1,6 +1,8 @@
 """Run seeded lives, and print each template's work and alerts. Exits with 1 if the oracle finds a fault.
 
-PYTHONPATH=tests python -m life [TEMPLATE ...] [--seed 0] [--seeds 1] [--days 90] [--trace]
+PYTHONPATH=tests python -m life [TEMPLATE ...] [--seed 0] [--seeds 1] [--days 90]
+
+Each life writes its events, blocks, alerts and the nodes' logs to build/lives/.
 """
 
 import argparse
@@ -10,6 +12,8 @@ import time
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from contextlib import nullcontext
+from functools import partial
+from pathlib import Path
 
 from hourglass.cli.common.signals import GC_THRESHOLDS
 from hourglass.operations.project.templates import templates
@@ -17,6 +21,7 @@ from life.events import run_life
 from life.old_faults import OLD_FAULTS
 from life.services import SERVICES
 
+TRACES = Path(__file__).parents[2] / "build" / "lives"
 COLUMNS = (
     "lives",
     "due",
@@ -40,8 +45,11 @@ def write(line):
 def run(template, seed, options):
     gc.set_threshold(*GC_THRESHOLDS)
     began = time.process_time()
-    with OLD_FAULTS.get(options.put_back, nullcontext)():
-        verdict = run_life(template, seed, options.days, trace=write if options.trace else None)
+    with (
+        OLD_FAULTS.get(options.put_back, nullcontext)(),
+        (TRACES / f"{template}-{seed}.log").open("w") as trace,
+    ):
+        verdict = run_life(template, seed, options.days, trace=partial(print, file=trace))
     verdict.counts.update({"lives": 1, "CPU s": round(time.process_time() - began)})
     return template, seed, verdict
 
@@ -55,13 +63,11 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=1, help="the number of lives of each template")
     parser.add_argument("--days", type=float, default=90)
     parser.add_argument("--jobs", type=int, help="the number of processes; by default one per core")
-    parser.add_argument(
-        "--trace", action="store_true", help="print events, blocks, alerts and the nodes' logs"
-    )
     parser.add_argument("--put-back", choices=OLD_FAULTS, help="run with a fault of release 0.7.0")
     options = parser.parse_args()
     if unknown := set(options.templates) - SERVICES.keys():
         parser.error(f"there is no template {min(unknown)}; choose from {', '.join(SERVICES)}")
+    TRACES.mkdir(parents=True, exist_ok=True)
     totals, has_faults = {template: Counter() for template in options.templates or templates()}, False
     with ProcessPoolExecutor(options.jobs) as pool:
         seeds = range(options.seed, options.seed + options.seeds)
