@@ -26,10 +26,12 @@ from aggregator.stream_readers import StreamReaders
 from aggregator.stream_tables import StreamTables
 from aggregator.streams import ProvenStreamValue, StreamKey, Streams
 from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.monitoring import status_server
+from hourglass.testing.fakes.chain.table_facts import describe_table
 from hourglass.workflow.identifiers import OperatorSetId
 from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES, StreamFormat, StreamValue
@@ -308,8 +310,8 @@ async def test_a_reader_gets_the_values_that_were_chosen_for_its_chain() -> None
 async def test_a_proof_that_the_readers_chain_rejects_is_withheld() -> None:
     old, new = (TableId(OperatorSetId(CREATOR, 1), timestamp) for timestamp in (1, 2))
 
-    async def check(chain_id: int, table: TableId) -> bool:
-        return (chain_id, table) != (8_453, old)
+    async def check(chain_id: int, table: TableId) -> TableFacts:
+        return describe_table(table, is_stored=(chain_id, table) != (8_453, old))
 
     async with serving() as served:
 
