@@ -172,6 +172,7 @@ nav:
           - reference/avs-file.md
           - reference/avs-apply.md
           - reference/avs-checks.md
+          - reference/rehearsals.md
           - reference/safe-batches.md
           - reference/bus.md
           - reference/aggregator.md

@@ -117,8 +117,8 @@ groups:
         for: 5s
         labels: {severity: critical}
         annotations:
-          summary: "A stream of workflow {{ $labels.workflow }} is watching, but its action would be rejected."
-          description: "`hourglass health URL` shows the execution. Its owner must restart it, or publish a trusted version."
+          summary: "A stream of workflow {{ $labels.workflow }} is watching, but its action would fail."
+          description: "`hourglass health URL` shows why. Start the agents that it names, or else restart with a trusted version."
 
       - alert: HourglassAlarmNotCleared
         expr: >-
@@ -128,6 +128,15 @@ groups:
         annotations:
           summary: "An alarm of workflow {{ $labels.workflow }} persists, so its action is backing off."
           description: "`hourglass health URL` shows the execution. Check the previous execution's delivery with `hourglass status`."
+
+      - alert: HourglassStreamIdle
+        expr: >-
+          hourglass_aggregator_stream_problems{problem=~"no_values"} > 0
+        for: 5s
+        labels: {severity: warning}
+        annotations:
+          summary: "A keyed stream of workflow {{ $labels.workflow }} has no values, because its handler returns no keys."
+          description: "Unless its markets are closed, check its sources. `hourglass health URL` shows the execution."
 
       - alert: HourglassStreamKeyStale
         expr: >-
@@ -164,14 +173,32 @@ groups:
           summary: "{{ $labels.instance }} is temporarily ignoring operator {{ $labels.operator }}, which sends too many messages."
           description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see docs/operators/secure-the-bus.md#flood-protection."
 
+      - alert: HourglassTableOverdue
+        expr: >-
+          time() - hourglass_aggregator_table_due_timestamp_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The next operator table of set {{ $labels.operator_set }} is {{ $value | humanizeDuration }} overdue."
+          description: "Report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
+
       - alert: HourglassTableGoingStale
         expr: >-
-          hourglass_aggregator_table_stale_timestamp_seconds - time() < 21600 and ignoring (operator_set, outcome) increase(hourglass_aggregator_phases_total[1h]) > 0
+          hourglass_aggregator_table_stale_timestamp_seconds - time() < 21600 or hourglass_aggregator_table_stale_timestamp_seconds - time() < 172800 and (time() - hourglass_aggregator_table_due_timestamp_seconds > 0 or hourglass_aggregator_table_stale_timestamp_seconds < hourglass_aggregator_table_due_timestamp_seconds)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The operator table of set {{ $labels.operator_set }} goes stale in {{ $value | humanizeDuration }}."
-          description: "Once the table is stale, no phase of this operator set can start. Request an operator table update on this chain."
+          description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If a table is overdue, report that to EigenLayer. Otherwise, the author must shorten the phase's timeout."
+
+      - alert: HourglassTableRejected
+        expr: >-
+          hourglass_aggregator_table_rejected > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A feed or a phase cannot use the latest operator table of set {{ $labels.operator_set }}: {{ $labels.reason }}."
+          description: "`hourglass health URL` shows the workflow and the limit. Work resumes with the next table that meets it."
 
       - alert: HourglassBalanceLow
         expr: >-
@@ -216,6 +243,24 @@ groups:
           summary: "Updates of {{ $value }} stream feeds on chain {{ $labels.chain }} are failing."
           description: "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the aggregator's balance on that chain."
 
+      - alert: HourglassFeedUnpaid
+        expr: >-
+          hourglass_aggregator_feeds_unpaid > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The gas deposit of {{ $labels.creator }} does not pay for the updates of {{ $value }} feeds on chain {{ $labels.chain }}."
+          description: "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, or gas costs more than its cap. Only the creator can change that."
+
+      - alert: HourglassGasDepositLow
+        expr: >-
+          hourglass_aggregator_gas_deposit_limit_ratio < 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} holds less than its daily limit."
+          description: "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`."
+
       - alert: HourglassFeedHalted
         expr: >-
           hourglass_aggregator_feeds{state=~"halted"} > 0
@@ -231,8 +276,16 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} schedules cannot start an execution that is due."
-          description: "The usual cause is an empty deposit. `hourglass schedule list` shows the affected schedules, and `hourglass schedule show` shows the cause."
+          summary: "{{ $value }} schedules cannot start an execution that is due. Cause: {{ $labels.reason }}."
+          description: "`hourglass schedule list` shows the schedules, and `hourglass schedule show` prints the remedy."
+
+      - alert: HourglassEventAbandoned
+        expr: >-
+          increase(hourglass_aggregator_schedule_events_abandoned_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gave up an event that has no successful execution."
+          description: "The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator."
 
       - alert: HourglassScheduleRunsDry
         expr: >-
