@@ -7,7 +7,7 @@ from itertools import islice
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.pacing import START_BLOCKS
-from aggregator.attempt.quorum_health import lacks_waiting_quorum
+from aggregator.attempt.quorum_health import has_no_cause, lacks_waiting_quorum
 from aggregator.attempt.timings import Step
 from aggregator.metrics import AT_RISK, INBOX, MIN_PHASE_SAMPLES, OPEN, MonitoredAttempt
 from hourglass.certificate.certification import AnyTable
@@ -79,6 +79,8 @@ def _is_at_risk(attempt: MonitoredAttempt, longest: Callable[[PhaseDefinition], 
     session, terms = attempt.session, attempt.session.terms
     # A speculative phase is not at risk: if speculation fails, it is signed after its on-chain start.
     if terms.plan.ticks or terms.is_speculative or session.decision is not None:
+        return False
+    if has_no_cause(session, attempt.answers):
         return False
     if terms.awaits_condition:
         return lacks_waiting_quorum(session, attempt.answers, attempt.steps.at.get(Step.OPENED, 0.0))

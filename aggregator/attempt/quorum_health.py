@@ -78,3 +78,14 @@ def lacks_waiting_quorum(session: PhaseSession, answers: ResponseTimes, opened_a
         return not is_uncovered and heard_at - at <= 2 * MAX_SILENCE_S
 
     return not collector.is_quorum(table.weight_of(set(filter(may_sign, table.members))))
+
+
+def has_no_cause(session: PhaseSession, answers: ResponseTimes) -> bool:
+    """Return True if a quorum denies the event that started the execution, as after a reorg has removed it."""
+    denying = {
+        operator
+        for operator, (response, _) in answers.latest.items()
+        if response.said is ResponseKind.REFUSED and response.about == Reason.EVENT_UNSEEN.code
+    }
+    collector = session.latest_collector
+    return collector is not None and collector.is_quorum(session.terms.table.weight_of(denying))

@@ -82,9 +82,9 @@ def _open_phases(state):
 def _is_busy(world) -> bool:
     time, is_awaiting_tick = world.chain.epoch + now(), False
     definition = world.service.first_phase
-    for index, _, ticks in _open_phases(world.chain.state):
+    for index, phase, ticks in _open_phases(world.chain.state):
         if ticks is None:
-            if index or definition.timeout_s < 2 * HOUR:
+            if index or (definition.timeout_s < 2 * HOUR and phase.started.attempt == 1):
                 return True
         elif (
             world.latest_value is None

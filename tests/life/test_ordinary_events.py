@@ -118,6 +118,16 @@ def test_an_orphaned_block_does_not_pause_the_vault():
     assert not world.chain.state.processed_results
 
 
+def test_an_orphaned_event_freezes_nobody_and_raises_no_alert():
+    async def script(world):
+        world.service.feign_demand()
+        world.chain.orphaned_slots.add(world.chain.next_slot)
+
+    world = run("fraud-desk", script, 4 * MINUTE)
+    assert len(world.chain.state.executions) == 1
+    assert not alerts_of(world)
+
+
 def test_the_monitor_follows_a_new_table_once_its_own_has_no_quorum():
     async def script(world):
         for operator in world.operators[:2]:
