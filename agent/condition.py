@@ -5,7 +5,7 @@ result. A CHAIN_EVENT is searched for in the blocks since the attempt started, a
 start of the phase whose result is delivered. The condition is then evaluated by the same rules as in the contract.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from agent.chain_reads import to_seen_event
@@ -30,7 +30,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.alarms import decode_found
 from hourglass.workflow.chain_reads import SeenEvent
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Digest
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, Digest
 from hourglass.workflow.trigger_conditions import Condition, DynamicCondition, alarm_phases_in
 from hourglass.workflow.trigger_description import describe_condition
 from hourglass.workflow.trigger_encoding import decode, encode_log
@@ -55,6 +55,8 @@ class ConditionMet:
     """The event that satisfied the condition. All operators select the same event. None if no event was needed."""
     held_since: ReadBlock | None = None
     """The block at which the handler reads the chain. None means the block in which the attempt started."""
+    dated_at: ChainTime | None = field(default=None, compare=False)
+    """Set if the chain dates the condition: a time before which it was false, also in any orphaned block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,9 +120,11 @@ async def evaluate_condition(
     description = describe_condition(condition)
     waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
 
-    async def unmet(detail: str) -> Rejection:
-        is_dated = is_dated_by_chain(phase) and not code.snapshot.is_speculative
-        dated_at = await earliest_satisfied_time(condition, found, view, chain) if is_dated else None
+    dated_at = None
+    if is_dated_by_chain(phase) and not code.snapshot.is_speculative:
+        dated_at = await earliest_satisfied_time(condition, found, view, chain, identity.confirmations)
+
+    def unmet(detail: str) -> Rejection:
         not_before = earliest_condition_time(condition)
         return Rejection(Reason.CONDITION_UNMET, detail, not_before=not_before, dated_at=dated_at)
 
@@ -130,17 +134,16 @@ async def evaluate_condition(
                 inputs = replace(inputs, condition=await calls.resolved(view.started_block))
             met = await _select_event(inputs, code.snapshot, chain, confirmed)
             if isinstance(met, ConditionMet):
-                return replace(
-                    met, held_since=await earliest_satisfied_block(inputs.condition, found, view, chain)
-                )
+                held_since = await earliest_satisfied_block(inputs.condition, found, view, chain)
+                return replace(met, held_since=held_since, dated_at=dated_at)
             return met
     except TriggerDataError as error:
-        return await unmet(f"{waiting_text}: {error}.")
+        return unmet(f"{waiting_text}: {error}.")
     if listed := approvers(condition):
         invalid = (approval for approval in watched or () if approval not in approvals)
         if prefixed := explain_prefixed_approval(invalid, facts.approval_digest, listed):
-            return await unmet(f"{prefixed} {waiting_text}.")
-    return await unmet(f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
+            return unmet(f"{prefixed} {waiting_text}.")
+    return unmet(f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
 
 
 def _check_alarms(condition: Condition, request: PhaseRequest) -> Rejection | None:

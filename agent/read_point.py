@@ -152,15 +152,20 @@ async def earliest_satisfied_block(
 
 
 async def earliest_satisfied_time(
-    condition: Condition, found: Mapping[ChainEvent, ChainLog], view: PhaseView, chain: Chain
+    condition: Condition,
+    found: Mapping[ChainEvent, ChainLog],
+    view: PhaseView,
+    chain: Chain,
+    confirmations: int,
 ) -> ChainTime | None:
     """Return the time since which a condition's times, blocks and deliveries hold, or None if they do not hold yet.
 
-    This runs at every poll, so a time threshold stands for its block, which would take a search. Raises ChainError.
+    Thresholds hold at an unconfirmed block, which a reorg can replace with a much later one. A time threshold therefore
+    gives its own time, and a block threshold that of the block which it confirms. Raises ChainError.
     """
     match condition:
         case AllOf(parts) | AnyOf(parts):
-            times = [await earliest_satisfied_time(part, found, view, chain) for part in parts]
+            times = [await earliest_satisfied_time(part, found, view, chain, confirmations) for part in parts]
             known = [time for time in times if time is not None]
             if isinstance(condition, AnyOf):
                 return min(known, default=None)
@@ -169,6 +174,10 @@ async def earliest_satisfied_time(
             return ChainTime(max(when, view.started_at)) if when <= view.as_of else None
         case BlockThreshold(number) if number > view.block:
             return None
+        case BlockThreshold(number):
+            if number - confirmations <= view.started_block:
+                return view.started_at
+            return (await _fetch_block(BlockNumber(number - confirmations), chain)).time
         case ResultDelivered(chain_id=None) if condition.event not in found:
             return None
         case _:

@@ -12,7 +12,7 @@ from hourglass.certificate.slots import Slot
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_timeout_s
 from hourglass.workflow.alarms import Found, decode_found, encode_found
-from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.definition import PhaseDefinition, TriggerMode
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.speculation import can_run_speculatively
@@ -25,6 +25,7 @@ from hourglass.workflow.trigger_conditions import (
     Condition,
     DataHash,
     MultiSig,
+    Not,
     OracleValue,
     PriceThreshold,
     ResultCompare,
@@ -34,6 +35,7 @@ from hourglass.workflow.trigger_conditions import (
     leaves_of,
 )
 from hourglass.workflow.trigger_encoding import decode
+from hourglass.workflow.trigger_rules import chain_events
 from messages.types import PhaseRequest
 
 HEADER_DATED = (TimeThreshold, BlockThreshold)
@@ -67,13 +69,32 @@ def earliest_inputs_time(request: PhaseRequest, snapshot: ChainSnapshot) -> Chai
 
 def may_speculate_without_alarm(phase: PhaseDefinition) -> bool:
     """Return False for a phase that is never speculative, or only on inputs that an alarm dates."""
-    if not phase.dependencies or PLANS[phase.phase_type].ticks:
+    if (
+        not phase.dependencies
+        or PLANS[phase.phase_type].ticks
+        or phase.options.trigger_mode is TriggerMode.SOURCE
+    ):
         return False
     if not phase.trigger_condition:
         return True
-    if not set(alarm_phases_in(decode(phase.trigger_condition, phase.dependencies))):
-        return True
+    condition = decode(phase.trigger_condition, phase.dependencies)
+    if not set(alarm_phases_in(condition)):
+        return _results_may_decide(condition, True) and not chain_events(condition)
     return can_run_speculatively(phase, [(index, encode_found(Found(b""))) for index in phase.dependencies])
+
+
+def _results_may_decide(condition: Condition, outcome: bool) -> bool:
+    """Return False if `evaluate_from_results` returns this outcome for no results."""
+    match condition:
+        case AllOf(parts) | AnyOf(parts):
+            combine = all if isinstance(condition, AllOf) == outcome else any
+            return combine(_results_may_decide(part, outcome) for part in parts)
+        case Not(part):
+            return _results_may_decide(part, not outcome)
+        case Always():
+            return outcome
+        case _:
+            return isinstance(condition, ResultCompare)
 
 
 def earliest_condition_time(condition: Condition) -> ChainTime:

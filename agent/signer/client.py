@@ -56,6 +56,7 @@ class RemoteSigner:
     """True if the agent's `committed_to_judge` setting is enabled. Signers of earlier releases are then rejected."""
     _idle: list[socket.socket] = field(default_factory=list)
     _pool_lock: threading.Lock = field(default_factory=threading.Lock)
+    dates_conflicts: bool = field(default=True, init=False)
 
     @classmethod
     @contextmanager
@@ -89,6 +90,7 @@ class RemoteSigner:
         response = self._request(IdentityRequest())
         if not isinstance(response, IdentityResponse) or response.operator != self.operator:
             raise SignerError(Reason.SIGNER_FALSE, f"The remote signer does not sign for {self.operator}.")
+        self.dates_conflicts = bool(response.dates_conflicts)
         return {(set_key.operator_set, set_key.curve): set_key.key for set_key in response.keys or ()}
 
     @property

@@ -42,6 +42,11 @@ class OperatorSigner(Protocol):
         """
         ...
 
+    @property
+    def dates_conflicts(self) -> bool:
+        """False if the last `fetch_keys` found a signer that ignores `conflicts_from` and deferrals."""
+        ...
+
     def fetch_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
         """Fetch the current public keys, also from a remote signer. Empty for a remote signer of an earlier release.
 

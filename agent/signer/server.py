@@ -96,7 +96,9 @@ class SigningService:
                     OperatorSetKey(operator_set, key)
                     for (operator_set, _), key in self.signer.public_keys.items()
                 ]
-                return IdentityResponse(self.signer.operator, tuple(keys[:MAX_KEYS]))
+                return IdentityResponse(
+                    self.signer.operator, tuple(keys[:MAX_KEYS]), self.signer.dates_conflicts
+                )
             case HeartbeatRequest(now, is_starting):
                 return HeartbeatResponse(self._record_heartbeat(now, bool(is_starting)))
             case RecallRequest(slot):

@@ -102,6 +102,7 @@ class Signer:
     """The local time of the last freshness check. Every gap in the journal ended before it, however old the head was.
     It is not stored, so a wrong clock has no lasting effect.
     """
+    _restart_raised_watermark: bool = field(default=False, init=False, compare=False)
     _slot_locks: tuple[threading.Lock, ...] = field(
         default_factory=lambda: tuple(threading.Lock() for _ in range(LOCK_STRIPES)),
         repr=False,
@@ -137,6 +138,11 @@ class Signer:
         """The public keys by operator set and curve. See `OperatorKeys.public_keys`."""
         return self._keys.public_keys
 
+    @property
+    def dates_conflicts(self) -> bool:
+        """Always True: this signer applies `conflicts_from` and deferrals."""
+        return True
+
     def fetch_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
         """Return `public_keys`. A local signer's keys never change."""
         return self.public_keys
@@ -164,6 +170,7 @@ class Signer:
         local_age_s = 0 if clock is None or last_clock is None else clock - last_clock
         self._restarted_at = clock or 0
         watermark = compute_startup_watermark(self.journal.last_heartbeat, now, trusted_s, local_age_s)
+        self._restart_raised_watermark = watermark is not None
         self.journal.record_heartbeat_time(now, watermark or ChainTime(0), clock)
         return watermark is not None
 
@@ -228,6 +235,7 @@ class Signer:
                 entry = self.journal.attestation(slot)
                 if entry is None:
                     self._check_other_rounds(unsigned)
+                    self._check_alarm_has_action(unsigned)
                     # Check this last: another thread may have pruned a row just before the lookups above.
                     self._check_watermark(unsigned, apply_deferrals(unsigned, self.journal))
                     entry = self.journal.record_attestation(digest, self._sign(digest, unsigned))
@@ -252,6 +260,20 @@ class Signer:
         self, slot: ObservationSlot | Slot, applies: bool
     ) -> AbstractContextManager[object]:
         return self._speculation_locks[hash(slot.execution_id) % LOCK_STRIPES] if applies else nullcontext()
+
+    def _check_alarm_has_action(self, unsigned: UnsignedAttestation) -> None:
+        """Raise SignerError(BELOW_WATERMARK) for a tick that could end its stream, but whose action would be refused.
+
+        A short restart is exempt, because it would otherwise blind the stream for a minute.
+        """
+        if unsigned.stream_began is None or not self._restart_raised_watermark:
+            return
+        if unsigned.stream_began < self.journal.watermark and unsigned.began <= self._restarted_at:
+            raise SignerError(
+                Reason.BELOW_WATERMARK,
+                f"The action on an alarm at this tick could have been signed from {unsigned.began}, and the "
+                f"signer restarted at {self._restarted_at} by its own clock.",
+            )
 
     def _check_watermark(self, unsigned: UnsignedAttestation | Deferral, conflicts_from: int) -> None:
         """Raise SignerError(BELOW_WATERMARK) if the journal may lack a conflicting signature."""

@@ -49,6 +49,8 @@ class UnsignedAttestation:
     """A tighter bound than `began`, from `agent.signing_times`. It counts only if it follows the signer's restart.
     Signers up to release 0.7.0 cannot check that, and ignore the field.
     """
+    stream_began: ChainTime | None = field(default=None, compare=False)
+    """Set for a tick of a stream with `until`: the attempt's start."""
 
     def with_signature(self, operator: Address, signature: bytes) -> Attestation:
         """Build the attestation from these fields and the given signature."""

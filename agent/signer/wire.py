@@ -107,6 +107,8 @@ class IdentityResponse:
     operator: Address
     keys: tuple[OperatorSetKey, ...] | None = None
     """The signer's current public keys. None for a signer of an earlier release, which does not report them."""
+    dates_conflicts: bool | None = None
+    """True if the signer applies `conflicts_from` and deferrals. Signers up to release 0.7.0 omit it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,6 +215,7 @@ REQUESTS: Tables = {
             "head_time": optional_codec(TIME),
             "slot_began": optional_codec(TIME),
             "follows_alarm": optional_codec(FLAG),
+            "stream_began": optional_codec(TIME),
             "conflicts_from": optional_codec(TIME),
         },
     ),
@@ -231,7 +234,11 @@ REQUESTS: Tables = {
 RESPONSES: Tables = {
     "named": (
         IdentityResponse,
-        {"operator": ADDRESS, "keys": optional_codec(list_codec(PUBLIC_KEY, MAX_KEYS))},
+        {
+            "operator": ADDRESS,
+            "keys": optional_codec(list_codec(PUBLIC_KEY, MAX_KEYS)),
+            "dates_conflicts": optional_codec(FLAG),
+        },
     ),
     "recalled": (
         SigningHistory,

@@ -55,6 +55,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.speculation import can_run_speculatively
 from hourglass.workflow.tick_clock import LEAD_S
 from messages.types import (
@@ -181,10 +182,10 @@ class SigningPermit(Generic[E]):
         return None if deferral is None else await self._signing.defer(deferral)
 
     def after_condition(self, met_at: int) -> "SigningPermit[E]":
-        """Date the result from the block that satisfied the condition, if nothing could be signed before it."""
+        """Date the result from `ConditionMet.dated_at`, if nothing could be signed before it."""
         assert self._attestation is not None, "the message does not call for a result"
         assert isinstance(self.snapshot, ChainSnapshot)
-        began = ChainTime(met_at - LEAD_S)  # The margin covers a reorg that moves the block.
+        began = ChainTime(met_at - LEAD_S)  # The margin covers a slow clock or endpoint at a restart.
         if began <= self.snapshot.view.started_at or not is_dated_by_chain(self.snapshot.phase):
             return self
         return replace(self, _attestation=replace(self._attestation, conflicts_from=began))
@@ -351,6 +352,7 @@ def _unsigned_result(
         slot_began=slot_began,
         follows_alarm=inputs_time > 0,
         conflicts_from=earliest,
+        stream_began=view.started_at if slot.tick and alarm_plan_of(snapshot.phase) else None,
     )
 
 

@@ -85,8 +85,14 @@ class NodeSigning:
         return rejection
 
     def warnings(self, is_streaming: Callable[[ObservationSlot], bool]) -> list[HourglassError]:
-        """Return the first `MAX_WARNINGS` waiting executions with work that the journal does not cover."""
+        """Return up to `MAX_WARNINGS` warnings: an outdated signer, and waiting work that may be refused."""
         warnings = []
+        if not self.signer.dates_conflicts:
+            detail = (
+                "The standalone signer is of release 0.7.0 or earlier, so after a downtime it refuses the results "
+                "of running streams and waiting phases, including alarms. Upgrade the signer."
+            )
+            warnings.append(HourglassError(Reason.BELOW_WATERMARK, detail))
         for deferral, (recheck_at, rejection) in self._deferrals.items():
             slot = deferral.slot
             if rejection and (loop_time() < recheck_at + RECHECK_S or is_streaming(slot)):

@@ -22,7 +22,10 @@ async def is_short(ctx: Context) -> bool:
     return owed - await ctx.chain.balance(VAULT) > TOLERATED
 
 
-@guard.conditional(operator_set=1, threshold="66.67%", when=found(is_short), deliver_to=GUARD)
+# An operator that has just restarted may sign only the next attempt, so attempts are short and many.
+@guard.conditional(
+    operator_set=1, threshold="66.67%", when=found(is_short), deliver_to=GUARD, timeout="3m", attempts=16
+)
 async def pause(ctx: Context) -> bool:
     """Return True, which makes the Guard contract pause the vault.
 

@@ -7,7 +7,7 @@ from dataclasses import make_dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 import samples
@@ -22,10 +22,14 @@ from agent.journal.interchange import decode_journal, encode_journal, journal_co
 from agent.journal.port import SlotJournal
 from agent.journal.pruning import DAY_S, plan_pruning
 from agent.journal.sqlite import Journal
-from agent.read_point import ReadBlock
+from agent.signer import wire
+from agent.signer.client import RemoteSigner
 from agent.signer.queue import SigningQueue
+from agent.signer.server import SigningService
 from agent.signer.signer import Signer
 from agent.signer.unsigned import Deferral
+from agent.signing_times import may_speculate_without_alarm
+from agent.verification.pipeline import _unsigned_result
 from agent.verification.signing import RECHECK_S, NodeSigning
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
@@ -35,15 +39,19 @@ from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import MAX_ROUND_TIMEOUT_S
 from hourglass.workflow.alarms import Found, encode_found
+from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.trigger_conditions import (
     AllOf,
     AnyOf,
     BlockThreshold,
     ChainEvent,
+    Comparison,
     Not,
+    ResultCompare,
     ResultDelivered,
     TimeThreshold,
 )
@@ -170,7 +178,7 @@ def test_only_a_condition_that_cannot_have_held_earlier_is_signed_after_a_lost_j
     condition: Any, is_dated: bool
 ) -> None:
     phase = samples.phase(PhaseType.CONDITIONAL, dependencies=(0,), trigger_condition=encode(condition))
-    snapshot, met = snapshot_at(DUE + 600, phase), ConditionMet(held_since=ReadBlock(11, DUE))
+    snapshot, met = snapshot_at(DUE + 600, phase), ConditionMet(dated_at=DUE)
     # The second journal was lost after a signature for a block that a reorg has moved by a minute.
     early, late = (
         refusal(restart(lost_at), snapshot, samples.request(), evaluate_condition=met)
@@ -249,12 +257,19 @@ async def test_a_signer_without_deferrals_blocks_no_work_and_is_not_asked_at_eac
     assert signer.defer.call_count == 1
 
 
-def evaluate(condition: Any, now: int, delivered_in: int | None = None) -> tuple[ChainSnapshot, Any]:
-    """Evaluate a condition with a price of 0, on a chain whose block 100 starts the attempt."""
+def evaluate(
+    condition: Any, now: int, delivered_in: int | None = None, stall_s: int = 0
+) -> tuple[ChainSnapshot, Any]:
+    """Evaluate a condition with a price of 0, on a chain whose block 100 starts the attempt.
+
+    Block 350 comes `stall_s` after `DUE`.
+    """
     phase = samples.phase(PhaseType.CONDITIONAL, dependencies=(0,), trigger_condition=encode(condition))
-    snapshot = snapshot_at(now, phase, block=100 + (now - START) // 12, started_block=100)
+    snapshot = snapshot_at(now, phase, block=100 + (now - stall_s - START) // 12, started_block=100)
     chain = AsyncMock()
-    chain.block.side_effect = lambda number: Mock(number=number, timestamp=START + 12 * (number - 100))
+    chain.block.side_effect = lambda number: Mock(
+        number=number, timestamp=START + 12 * (number - 100) + stall_s * (number >= 350)
+    )
     chain.phase.return_value = Mock(status=PhaseStatus.COMPLETED, started_block=99)
     chain.logs_matching.return_value = [Mock(block=delivered_in)] if delivered_in else []
     code = Code(samples.request(dependency_results=((0, bytes(32)),)), snapshot, None)
@@ -351,3 +366,78 @@ def test_pruning_does_not_scan_the_deferrals(tmp_path: Path) -> None:
         _, changes = plan_pruning(connection, START + 40 * DAY_S)
         (statement,) = (statement for statement, _ in changes if "deferrals" in statement)
         assert connection.execute(f"EXPLAIN QUERY PLAN {statement}", (0,)).fetchone()[-1].startswith("SEARCH")
+
+
+def signs_tick(signer: Signer, due: int, started_at: int = START, until: bool = True) -> bool:
+    metadata = encode_continuous_metadata(1, 0, "majority", keeps_latest=True, until=until)
+    snapshot = snapshot_at(due, samples.streaming(metadata=metadata), started_at)
+    slot = samples.OBSERVATION_SLOT.at_tick(1 + due - snapshot.schedule.due_time(1)).in_round(0)
+    frame = wire.encode_request(_unsigned_result(slot, snapshot, False))
+    return not isinstance(attempt(signer.attest, wire.decode_request(frame[wire.LENGTH_BYTES :])), Rejection)
+
+
+@pytest.mark.parametrize("after_s", [61, 66, 71, 72])
+def test_after_a_downtime_an_alarm_is_signed_only_if_its_action_is(after_s: int) -> None:
+    signer, alarm = restart(DUE, restart(START - 1).journal, DUE + 10), DUE + after_s
+    acts = request_action(signer, DUE + 130, alarm, speculative=False) is None
+    assert signs_tick(signer, alarm) == acts == (after_s > 71)
+
+
+def test_the_clock_blocks_no_tick_after_a_short_restart_of_a_new_stream_or_without_alarms() -> None:
+    assert signs_tick(restart(DUE + 50, restart(DUE).journal), DUE + 66)
+    assert signs_tick(restart(DUE, clock=DUE + DAY_S), DUE + 66, started_at=DUE + 12)
+    assert signs_tick(restart(DUE, clock=DUE + DAY_S), DUE + 66, until=False)
+
+
+@pytest.mark.parametrize(
+    "condition", [TimeThreshold(DUE), BlockThreshold(350), AnyOf((TimeThreshold(DUE), BlockThreshold(350)))]
+)
+def test_a_reorg_that_delays_a_thresholds_block_yields_no_second_result(condition: Any) -> None:
+    outcomes = []
+    for lost_at, stall_s in (DUE - 85, 0), (DUE, 120):
+        snapshot, met = evaluate(condition, DUE + stall_s, stall_s=stall_s)
+        assert met.held_since.time == DUE + stall_s
+        outcomes.append(refusal(restart(lost_at), snapshot, samples.request(), evaluate_condition=met))
+    assert outcomes == [None, Reason.BELOW_WATERMARK]
+
+
+def test_a_kept_journal_cannot_defer_an_attempt_that_began_during_the_downtime() -> None:
+    signer = restart(START + 60, restart(START - 30).journal)
+    assert attempt(signer.defer, HOLD).reason is Reason.BELOW_WATERMARK
+    assert attempt(signer.attest, samples.unsigned(head_time=DUE)).reason is Reason.BELOW_WATERMARK
+
+
+POSITIVE = ResultCompare(0, Comparison.AT_LEAST, 1)
+
+
+@pytest.mark.parametrize(
+    ("condition", "expected"),
+    [
+        (POSITIVE, True),
+        (TimeThreshold(DUE), False),
+        (ResultDelivered(0), False),
+        (AllOf((POSITIVE, TimeThreshold(DUE))), False),
+        (AnyOf((POSITIVE, TimeThreshold(DUE))), True),
+        (Not(AllOf((POSITIVE, TimeThreshold(DUE)))), True),
+        (Not(AnyOf((POSITIVE, TimeThreshold(DUE)))), False),
+        (AnyOf((POSITIVE, ChainEvent(samples.MACHINE, (b"\x01" * 32,)))), False),
+    ],
+)
+def test_only_a_condition_that_results_can_satisfy_may_be_speculative(condition: Any, expected: bool) -> None:
+    phase = samples.phase(PhaseType.CONDITIONAL, dependencies=(0,), trigger_condition=encode(condition))
+    assert may_speculate_without_alarm(phase) == expected
+    options = replace(phase.options, trigger_mode=TriggerMode.SOURCE)
+    assert not may_speculate_without_alarm(replace(phase, options=options))
+
+
+def test_an_agent_warns_of_an_earlier_signer_until_it_is_upgraded() -> None:
+    current = SigningService(signer=restart(START), config=Mock(), clock=Mock())._dispatch(
+        wire.IdentityRequest()
+    )
+    remote = RemoteSigner(KEYS.operator, "signer.sock", Mock(), 1.0)
+    signing = NodeSigning(remote, SigningQueue(), Mock(), Mock())
+    for response, expected in (wire.IdentityResponse(KEYS.operator), [True]), (current, []):
+        received = wire.decode_response(wire.encode_response(response)[wire.LENGTH_BYTES :])
+        with patch.object(RemoteSigner, "_request", return_value=received):
+            remote.fetch_keys()
+        assert ["Upgrade the signer" in warning.detail for warning in signing.warnings(bool)] == expected

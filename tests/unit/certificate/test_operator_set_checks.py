@@ -324,6 +324,12 @@ def test_a_monitor_that_could_not_watch_before_each_new_table_is_an_error() -> N
     assert "`timeout` below 72 h" in text("table_too_short", stream, weekly)
 
 
+def test_the_monitors_pause_has_a_new_attempt_soon_after_an_outage_of_30_minutes() -> None:
+    pause = load_workflow(str(TEMPLATES / "security-monitor/workflow.py")).compile().phases[1]
+    assert pause.timeout_s <= 180
+    assert (pause.options.max_attempts - 1) * pause.timeout_s > 1_800
+
+
 def test_a_phase_with_large_observations_shows_its_limit() -> None:
     large = replace(
         phase("a"), phase_type=PhaseType.COORDINATION, metadata=encode_coordination("majority", True)
