@@ -6,7 +6,7 @@ The production list is in `hourglass/extensions/registry.py`. `tests/toy_extensi
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from aiohttp import web
@@ -61,6 +61,8 @@ class NodeCore:
     """A signal that makes the node reread the chain's history. Emit it when an RPC endpoint has omitted events."""
     stopping: asyncio.Event
     """An event that is set at shutdown, when the node must stop sending new transactions."""
+    delivery_checks: list[Callable[[ExecutionId], bool]] = field(default_factory=list)
+    """Functions that return True while an execution's result may be on its way to a consumer on the source chain."""
 
 
 class Job(EventSubscriber, Protocol):

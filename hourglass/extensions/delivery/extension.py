@@ -77,6 +77,7 @@ class DeliveryExtension(Extension):
         self._checks: list[DisarmedStreamWork] = []
         if self._local is None:
             return
+        core.delivery_checks.append(self._local.may_deliver)
         core.speculation.add_submission_hook(
             partial(self._local.deliver_in_same_block, core.order.send_urgent)
         )

@@ -14,6 +14,7 @@ from hourglass.extensions.schedules.console_pages import SchedulePages
 from hourglass.extensions.schedules.contracts.port import Schedules, StartOccurrence
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts, RenewStream
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
+from hourglass.extensions.schedules.jobs.pending_actions import PendingActions
 from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.extensions.schedules.metrics import schedule_metric_families
@@ -100,6 +101,7 @@ def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
 
     return StartWork(
         find_streaming=find_streaming,
+        actions=PendingActions(schedules, core.source, core.delivery_checks),
         turns=core.turns,
         stopping=core.stopping,
         schedules=schedules,

@@ -376,6 +376,10 @@ class DeliveryWork(Work[PendingDelivery]):
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
+    def may_deliver(self, execution_id: ExecutionId) -> bool:
+        """Return True if the execution has a delivery on its way, or this node cannot tell yet."""
+        return not self._has_recent_history or self.pending.may_deliver(execution_id)
+
     def status(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Return the status of an execution's deliveries as JSON-serializable records."""
         return [

@@ -475,6 +475,17 @@ class PendingDeliveries:
         number = self.started_before + latest
         return number if number > delivery.arguments.number else None
 
+    def may_deliver(self, execution_id: ExecutionId) -> bool:
+        """Return True until the execution's end has been seen, and each of its results was delivered or refused."""
+        return (
+            (execution_id in self._started and execution_id not in self._ended)
+            or any(execution == execution_id for execution, _ in self._undecided)
+            or any(
+                delivery.delivered is None and delivery.progress.state is WorkState.DUE
+                for delivery in self.deliveries_for_execution(execution_id)
+            )
+        )
+
     def deliveries_for_execution(self, execution_id: ExecutionId) -> Iterator[PendingDelivery]:
         """Iterate over the tracked deliveries of one execution."""
         return (
