@@ -12,15 +12,16 @@ from aiohttp import web
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.state_reader import MAX_TABLES, TableId
 from hourglass.chain.tables.copies import encode_copy
-from hourglass.chain.tables.operator_sets import latest_table_info
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
-LOOKUP_INTERVAL_S = 1.0
-"""Minimum seconds between two requests that make the node read the chain."""
+MISS_INTERVAL_S, MISS_BURST = 60.0, 10
+"""Limits the lookups that read the chain and yield no table, because the node pays for its RPC requests."""
 MAX_WAITING = 8
 MAX_UINT32 = 2**32 - 1
 
@@ -35,7 +36,9 @@ class TableRoutes:
     chain: EvmChain
     _encoded: BoundedCache[TableId, bytes] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
     _lookup: asyncio.Lock = field(default_factory=asyncio.Lock)
-    _next_lookup_at: float = 0.0
+    _addresses: dict[str, Address] = field(default_factory=dict)
+    _latest: BoundedCache[OperatorSetId, int] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
+    _misses_expire_at: float = float("-inf")
     _waiting: int = 0
 
     def handler(
@@ -68,18 +71,43 @@ class TableRoutes:
     ) -> AnyTable | None:
         if self._waiting >= MAX_WAITING:
             raise web.HTTPTooManyRequests(text="Too many tables are being read: retry in a few seconds.")
-        chain, clock = self.chain, asyncio.get_running_loop().time
         self._waiting += 1
         try:
             async with self._lookup:
-                await asyncio.sleep(self._next_lookup_at - clock())
-                self._next_lookup_at = clock() + LOOKUP_INTERVAL_S
-                (avs,) = await chain.view(chain.machine, chain.state_machine, "avs")
-                if avs != operator_set.avs or (await latest_table_info(chain, operator_set))[1] != timestamp:
+                is_foreign = self._addresses.get("avs", operator_set.avs) != operator_set.avs
+                if is_foreign or timestamp < self._latest.get(operator_set, 0):
                     return None
-                return await chain.operator_table(operator_set, timestamp)
+                self._reserve_miss()
+                if not await self._is_latest(operator_set, timestamp):
+                    return None
+                table = await self.chain.operator_table(operator_set, timestamp)
+                self._misses_expire_at -= MISS_INTERVAL_S
+                return table
         finally:
             self._waiting -= 1
+
+    def _reserve_miss(self) -> None:
+        now = loop_time()
+        if self._misses_expire_at > now + (MISS_BURST - 1) * MISS_INTERVAL_S:
+            raise web.HTTPTooManyRequests(text="Too many lookups have found no table: retry in a minute.")
+        self._misses_expire_at = max(now, self._misses_expire_at) + MISS_INTERVAL_S
+
+    async def _is_latest(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> bool:
+        if await self._address("avs") != operator_set.avs or not any(
+            verifier := await self._address("verifier")
+        ):
+            return False
+        (self._latest[operator_set],) = await self.chain.view(
+            load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", operator_set
+        )
+        return self._latest[operator_set] == timestamp
+
+    async def _address(self, name: str) -> Address:
+        if name not in self._addresses:
+            (self._addresses[name],) = await self.chain.view(
+                self.chain.machine, self.chain.state_machine, name
+            )
+        return self._addresses[name]
 
 
 def _parse_table_id(request: web.Request) -> TableId:

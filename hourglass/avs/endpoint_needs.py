@@ -23,6 +23,7 @@ from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import ARCHIVE_ADVICE
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.workflow.tick_depth import SUGGESTED_DEPTH
 
 TABLE_HISTORY_DAYS = 14
 """Tables come weekly, and an attempt can use its table for another week."""
@@ -73,7 +74,9 @@ class EndpointNeeds:
             chain = replace(self.source, rpc=await open_endpoints(config, stack))
             found = [shortfall] if (shortfall := await _probe_log_range(chain)) else []
             if self.role is Role.operator:
-                age_s = await pinned_read_age_s(self.source, self.config.confirmations)
+                age_s = await pinned_read_age_s(
+                    self.source, max(self.config.confirmations, SUGGESTED_DEPTH + 1)
+                )
                 if not await keeps_state(chain, age_s):
                     seen = f"{mask_url(config.rpc_url)} keeps less than the {age_s:.0f} s of state that handlers read."
                     found.append(Shortfall(seen, Reason.STATE_UNAVAILABLE, Reason.STATE_UNAVAILABLE.advice))

@@ -57,20 +57,20 @@ async def _find_earlier_start(chain: Chain, claim: Claim, time: ChainTime) -> Da
 async def with_orphaned_block(
     chain: Chain, signed: SignedValue, cited: Block, child: Block | None = None
 ) -> SignedValue:
-    """Return the value with the block that its signers cite, which excuses them.
+    """Return the value with the orphaned block that its signers cite, which excuses them.
 
-    Raises ChainError, or RefusedError unless the block is orphaned and the tick could have read it.
+    Raises ChainError, or RefusedError unless the tick could have read the block, and it or its child is orphaned.
     """
     claim = signed.claim
     if claim.time is None or claim.phase is None:
         raise RefusedError(
             Reason.EVIDENCE_VOID, f"Only a tick or an alarm has such a block, not this {claim.kind}."
         )
-    if (await require_block(chain, cited.number)).hash == cited.hash:
+    plan, found = decode_continuous_metadata(claim.phase.metadata), await find_tick_block(chain, claim)
+    if isinstance(found, TickBlock) and found.header.hash == cited.hash:
         raise RefusedError(
             Reason.EVIDENCE_VOID, f"Block {cited.number} is canonical: judge the value by its state."
         )
-    plan, found = decode_continuous_metadata(claim.phase.metadata), await find_tick_block(chain, claim)
     earliest = claim.time - read_delay_s(plan.depth) - LEAD_S
     latest = (
         found.read_time
@@ -80,21 +80,29 @@ async def with_orphaned_block(
     if not earliest <= cited.timestamp <= latest:
         raise RefusedError(
             Reason.EVIDENCE_VOID,
-            f"The orphaned block has the timestamp {cited.timestamp}, but the tick read a block from {earliest} to "
+            f"The cited block has the timestamp {cited.timestamp}, but the tick read a block from {earliest} to "
             f"{latest}.",
         )
+    relied_on = [cited]
     if isinstance(found, TickBlock):
         if found.child_hash:
-            _require_child(cited, child, found.read_time)
+            relied_on.append(_require_child(cited, child, found.read_time))
     elif plan.depth:
-        _require_child(cited, child, claim.time - read_delay_s(plan.depth))
-    return replace(signed, orphaned_block=cited.hash)
+        relied_on.append(_require_child(cited, child, claim.time - read_delay_s(plan.depth)))
+    for block in relied_on:
+        if (await require_block(chain, block.number)).hash != block.hash:
+            return replace(signed, orphaned_block=block.hash)
+    raise RefusedError(
+        Reason.EVIDENCE_VOID,
+        f"Block {cited.number} is canonical, and no orphaned child made the tick read it.",
+    )
 
 
-def _require_child(cited: Block, child: Block | None, read_time: int) -> None:
+def _require_child(cited: Block, child: Block | None, read_time: int) -> Block:
     if child is None or child.parent_hash != cited.hash or child.timestamp <= read_time:
         raise RefusedError(
             Reason.EVIDENCE_VOID,
             f"An honest agent reads block {cited.number} only if it has a child with a timestamp after {read_time}. "
             "Pass that child as --orphaned-child: the signers find it with `hourglass journal show --read-time`.",
         )
+    return child

@@ -47,6 +47,8 @@ class EvmChain:
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     aggregator_urls: tuple[str, ...] = ()
     """Aggregators that may supply an operator table whose reference block the endpoint has pruned."""
+    configured_url: str | None = field(default=None, repr=False)
+    """The key of the table cache. Unlike `rpc.url`, it stays the same after a failover."""
     head_notifier: HeadNotifier = field(default_factory=HeadNotifier, init=False)
     """Notifies watchers of new blocks."""
     max_lag: LagLimit = field(default_factory=LagLimit, init=False)
@@ -72,7 +74,7 @@ class EvmChain:
         self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.read_storage_slot
         self.storage_root = calls.storage_root
 
-        state = StateReader(calls, self.eigenlayer, self.aggregator_urls)
+        state = StateReader(calls, self.eigenlayer, self.aggregator_urls, self.configured_url)
         self.workflow, self.latest_workflow = state.workflow, state.latest_workflow
         self.hash_only_phases, self.aggregators = state.hash_only_phases, state.aggregators
         self.execution, self.phase = state.execution, state.phase
@@ -140,7 +142,7 @@ class EvmChain:
                 from hourglass.chain.tables.core_chain import configured_table_reader
 
                 tables = await configured_table_reader(config.eigenlayer, calls, config, stack)
-            chain = cls(rpc, calls.chain_id, address, machine, tables, aggregator_urls)
+            chain = cls(rpc, calls.chain_id, address, machine, tables, aggregator_urls, config.rpc_url)
             chain.head_notifier, chain.max_lag = create_head_notifier(config), config.max_lag
             stack.push_async_callback(chain.head_notifier.close)
             yield chain

@@ -46,6 +46,7 @@ class StateReader:
     eigenlayer: "EigenLayerTables | None" = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     aggregator_urls: tuple[str, ...] = ()
+    configured_url: str | None = field(default=None, repr=False)
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict, init=False)
     _workflow_reads: CoalescedReads[WorkflowId, RegisteredWorkflow | None] = field(
         default_factory=CoalescedReads, init=False
@@ -238,6 +239,6 @@ class StateReader:
                     )
             return await read_ecdsa_table(call_verifier, *table_id, holder_of)
         if self.eigenlayer is not None:
-            copies = TableCopies(self.calls.rpc.url, self.aggregator_urls)
+            copies = TableCopies(self.configured_url or self.calls.rpc.url, self.aggregator_urls)
             return await self.eigenlayer.read(call_verifier, self.calls.call, *table_id, copies)
         return await read_table(call_verifier, *table_id)

@@ -105,6 +105,13 @@ def test_only_an_orphaned_block_that_fits_the_tick_excuses_its_signers(depth: in
             ):
                 with pytest.raises(RefusedError, match="--orphaned-child"):
                     await with_orphaned_block(chain, signed, orphan, no_proof)
+            parent = await chain.block(short.number - 1)
+            late = replace(child, number=short.number, parent_hash=parent.hash)
+            assert (await with_orphaned_block(chain, signed, parent, late)).orphaned_block == late.hash
+            with pytest.raises(RefusedError, match="--orphaned-child"):
+                await with_orphaned_block(chain, signed, parent, short)
+            with pytest.raises(RefusedError, match="judge the value by its state"):
+                await with_orphaned_block(chain, signed, short)
             early = replace(signed, claim=replace(claim, time=view.started_at + 24))
             start = replace(await chain.block(view.started_block), hash=orphan.hash)
             assert (await with_orphaned_block(chain, early, start)).excuse

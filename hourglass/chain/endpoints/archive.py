@@ -78,12 +78,13 @@ class ArchiveFallback:
             return False
 
     async def _request_archive(self, method: str, *parameters: Any) -> Any:
-        archive, health, began = isolated(self.archive), self._health, loop_time()
+        health, began = self._health, loop_time()
         if began < health.retry_at:
             raise ChainError(health.reason, f"a request failed in the last {BACKOFF_S:g} s.")
         try:
-            await archive.request("eth_chainId")
-            return await archive.request(method, *parameters)
+            # The pool remembers a failed probe. The read is isolated, because a handler can make it fail.
+            await self.archive.request("eth_chainId")
+            return await isolated(self.archive).request(method, *parameters)
         except RpcRefusedError as refusal:
             if not _has_run(refusal):
                 refusal.args = (f"{NAME}: {refusal}",)

@@ -7,9 +7,8 @@ addresses.
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from http import HTTPStatus
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.common.keccak import keccak
+from hourglass.common.logger import Logger
 from hourglass.errors import PointError
 from hourglass.runtime.http_fetch import HttpStatusError, Request, fetch_on_loop
 from hourglass.runtime.user_cache import cache_folder
@@ -37,6 +37,8 @@ MAX_CACHED_COPIES = 64
 CONNECT_TIMEOUT_S, FETCH_TIMEOUT_S = 2.0, 15.0
 """An aggregator may have to rebuild the table before it responds."""
 PROBE_TIMEOUT_S = 3.0
+
+log = Logger()
 
 LoadCopy = Callable[[], Awaitable[bytes]]
 """A function that returns an encoded copy. Raises OSError."""
@@ -98,7 +100,7 @@ class TableCopies:
     """The places that may have a copy: the user's cache, and the aggregators."""
 
     endpoint: str
-    """The URL of the reader's endpoint. Each has its own cache, so a rehearsal's nodes do not supply its author."""
+    """The reader's configured URL. Each has its own cache, so a rehearsal's nodes do not supply its author."""
     aggregator_urls: tuple[str, ...] = ()
 
     def sources(
@@ -115,8 +117,7 @@ class TableCopies:
 
     def save(self, table: OperatorTable) -> None:
         """Cache a verified table if the cache is writable. A torn file only fails its verification."""
-        # Path.home() raises RuntimeError for a user without a home directory.
-        with suppress(OSError, RuntimeError):
+        try:
             file, data = self._file(table.operator_set, table.reference_timestamp), encode_copy(table)
             if file.exists() and file.read_bytes() == data:
                 return
@@ -125,7 +126,11 @@ class TableCopies:
             for old in sorted(file.parent.iterdir(), key=lambda path: path.stat().st_mtime)[
                 :-MAX_CACHED_COPIES
             ]:
-                old.unlink()
+                old.unlink(missing_ok=True)
+        except OSError as error:
+            _warn_once(error.strerror)
+        except RuntimeError:  # from Path.home()
+            _warn_once("The user has no home directory")
 
     def _load(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> bytes:
         try:
@@ -137,3 +142,8 @@ class TableCopies:
     def _file(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> Path:
         name = keccak(f"{self.endpoint} {operator_set} {timestamp}".encode())[:16].hex()
         return cache_folder() / "tables" / f"{name}.json"
+
+
+@cache
+def _warn_once(cause: str | None) -> None:
+    log.warning("operator table not cached", detail=f"{cause}. Set XDG_CACHE_HOME to a writable folder.")

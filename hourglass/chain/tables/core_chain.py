@@ -153,7 +153,9 @@ class _CoreWithFallback:
             try:
                 return await _call_core_contract(self.archive, to, data, block)
             except ChainError as error:
-                if error.reason not in RETRYABLE_RPC_REASONS:
+                # Any endpoint has the latest state, so a refusal there is an outage. A revert has another reason.
+                is_refused = block is None and error.reason is Reason.TABLE_UNAVAILABLE
+                if not is_refused and error.reason not in RETRYABLE_RPC_REASONS:
                     raise
                 self._retry_at = loop_time() + FALLBACK_S
                 if block is not None:

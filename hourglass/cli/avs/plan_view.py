@@ -18,6 +18,11 @@ from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.common.timestamps import format_timestamp
 
+NO_AGGREGATOR_URLS = (
+    "`aggregator_urls` is empty, so authors and payers need an archive endpoint to read a BN254 operator table once "
+    "stake has changed. Add the URL of each aggregator's status API."
+)
+
 
 async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[Plan, dict[str, Any]]:
     """Check, plan and simulate. Return the plan and its JSON fields. Raises ConfigError or ChainError."""
@@ -27,6 +32,8 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[Plan, dict
     notes["notes"] += [
         {"chain": deployment.source.chain_id, "detail": text} for text in describe_misread_numbers(file)
     ]
+    if not deployment.config.aggregator_urls:
+        notes["notes"].append({"chain": deployment.source.chain_id, "detail": NO_AGGREGATOR_URLS})
     for site in deployment.sites.values():
         changes = plan.changes_on(site.chain_id)
         contracts = site.contracts.model_dump(exclude_none=True)

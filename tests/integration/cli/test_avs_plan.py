@@ -100,7 +100,12 @@ async def test_units_permanent_choices_and_warnings_are_shown_before_anything_is
     assert any("0.002 ETH per phase" in change and "7 gwei" in change for change in changes(plan))
 
     shown = (await run("avs", "apply", str(launch.file), typed="n\n")).stderr
-    for text in ("threshold: 66.67%", "protects nothing", "YAML reads 48:00 as 2880"):
+    for text in (
+        "threshold: 66.67%",
+        "protects nothing",
+        "YAML reads 48:00 as 2880",
+        "`aggregator_urls` is empty",
+    ):
         assert text in shown
     assert await launch.nonces("deployer") == [0, 0]
 

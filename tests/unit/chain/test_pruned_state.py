@@ -29,6 +29,7 @@ from hourglass.chain.config import ChainConfig, EndpointConfig
 from hourglass.chain.endpoints import opening
 from hourglass.chain.endpoints.archive import BACKOFF_S, ArchiveFallback
 from hourglass.chain.endpoints.http import open_rpc
+from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.history_probes import keeps_state
 from hourglass.chain.loop_time import loop_time
@@ -209,9 +210,9 @@ async def test_each_role_is_warned_of_the_history_that_it_lacks(role: Role) -> N
 
 @pytest.mark.parametrize(
     ("confirmations", "fallbacks", "is_short"),
-    [(0, [], False), (2, [], True), (2, [BASE_ARCHIVE.url], False)],
+    [(0, [], True), (2, [], True), (2, [BASE_ARCHIVE.url], False)],
 )
-async def test_two_confirmations_need_more_than_a_full_node_of_base(
+async def test_the_suggested_depth_needs_more_than_a_full_node_of_base(
     confirmations: int, fallbacks: list[str], is_short: bool
 ) -> None:
     needs = EndpointNeeds(Role.operator, client(FULL), settings(FULL, confirmations=confirmations))
@@ -259,3 +260,12 @@ def test_a_bus_older_than_the_tested_and_documented_version_gets_a_warning() -> 
     assert f"NATS {tested} or later" in (root / "docs/operators/secure-the-bus.md").read_text()
     assert all(describe_outdated(ServerVersion(old)) for old in ("2.9.25", "2.12.5", "2.15.0", "custom"))
     assert not any(describe_outdated(ServerVersion(new)) for new in (tested, "3.0.0"))
+
+
+@on_virtual_time
+async def test_a_hung_archive_with_a_fallback_delays_only_the_first_read() -> None:
+    hung = Failing(SECOND_FULL.url, delay_s=10)
+    rpc = ArchiveFallback(FULL, EndpointPool((Endpoint(hung), Endpoint(ARCHIVE)), 1))
+    for _ in range(5):
+        assert await rpc.request("eth_getBalance", str(ACCOUNT), {"blockHash": "0x01"}) == hex(BALANCE)
+    assert hung.requests == 1

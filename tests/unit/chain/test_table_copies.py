@@ -1,5 +1,6 @@
 """Operator tables on an endpoint that has pruned their reference block."""
 
+import asyncio
 import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
@@ -7,14 +8,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from aiohttp import ClientSession, web
 from aiohttp.test_utils import TestServer
 from eth_abi.abi import encode
+from waiting import on_virtual_time
 
-from aggregator.table_routes import TableRoutes
+from aggregator.table_routes import MISS_BURST, MISS_INTERVAL_S, TableRoutes
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.client import EvmChain
@@ -251,3 +253,56 @@ async def test_an_aggregator_reads_only_the_latest_tables_of_its_avs_on_request(
         session.get(f"{url}/tables/{path}") as response,
     ):
         assert response.status == status
+
+
+@pytest.mark.parametrize(
+    ("number", "timestamp", "lookups"), [(1, TIME - 1, 1), (1, TIME + 1, MISS_BURST), (2, TIME, MISS_BURST)]
+)
+@on_virtual_time
+async def test_misses_cost_few_rpc_requests(number: int, timestamp: ReferenceTimestamp, lookups: int) -> None:
+    rpc = Mock(url=Endpoint.url, request=AsyncMock(wraps=Endpoint(is_archive=True).request))
+    routes = TableRoutes(Endpoint.connect(rpc))
+    for _ in range(50):
+        with pytest.raises(web.HTTPError):
+            await routes._copy((OperatorSetId(SET.avs, number), timestamp))
+        await asyncio.sleep(1)
+    assert rpc.request.await_count == 2 + lookups
+    await asyncio.sleep(MISS_INTERVAL_S)
+    assert await routes._copy((SET, TIME)) == encode_copy(TABLE)
+
+
+async def test_the_cache_survives_a_failover() -> None:
+    await Endpoint(is_archive=True).connect().operator_table(SET, TIME)
+    chain = replace(Endpoint(url="http://127.0.0.1:2").connect(), configured_url=Endpoint.url)
+    assert await chain.operator_table(SET, TIME) == TABLE
+
+
+async def test_the_cache_covers_an_archive_s_internal_errors(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(method: str, *_: Any) -> str:
+        if method == "eth_chainId":
+            return hex(MAINNET)
+        raise RpcRefusedError({"code": -32603, "message": "Internal error"})
+
+    archive, chain = Mock(url=FailingArchive.url, request=refuse), Endpoint().connect()
+    monkeypatch.setattr(opening, "open_endpoint", lambda *_: nullcontext(archive))
+    source = ConnectionConfig(rpc_url=Endpoint.url, chain_id=MAINNET)
+    await Endpoint(is_archive=True).connect().operator_table(SET, TIME)
+    async with AsyncExitStack() as stack:
+        tables = await configured_table_reader(
+            EigenLayerConfig(rpc_url=archive.url), chain._calls, source, stack
+        )
+        assert await replace(chain, eigenlayer=tables).operator_table(SET, TIME) == TABLE
+
+
+def test_a_failed_save_is_logged_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("hourglass.chain.tables.copies.log", log := Mock())
+    (tmp_path / "hourglass").touch()
+    for _ in range(2):
+        TableCopies("").save(TABLE)
+    log.warning.assert_called_once()
+
+
+@pytest.mark.parametrize("node", ["agent", "agent@", "aggregator"])
+def test_a_node_s_unit_has_a_writable_cache(node: str) -> None:
+    unit = Path(__file__).parents[3] / f"deploy/systemd/hourglass-{node}.service"
+    assert {"CacheDirectory=%N", "Environment=XDG_CACHE_HOME=%C/%N"} <= set(unit.read_text().splitlines())
