@@ -71,10 +71,12 @@ def stream_statuses(
             if execution.execution_id not in tables.revoked:
                 overlapping.setdefault(key, []).append((found[-1], table))
     for stream, executions in overlapping.items():
-        chains = tables.chains_rejecting({table for _, table in executions}, stream)
+        used = {table for _, table in executions}
+        chains = tables.chains_rejecting(used, stream)
         if stream in watchers:
             # On a destination chain, only a feed verifies a watcher's own table.
-            needed = {*islice(tables.checks, 1), *tables.feeds_of(stream)}
+            source = (chain for chain in islice(tables.checks, 1) if tables.rejects_results(used, chain))
+            needed = {*source, *tables.feeds_of(stream)}
             chains = [chain_id for chain_id in chains if chain_id in needed]
         for status, _ in executions:
             status["rejected_on"] += chains

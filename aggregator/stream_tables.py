@@ -120,6 +120,13 @@ class StreamTables:
         chain_id = chain_id or next(iter(self.checks), None)
         return table is not None and chain_id is not None and self.verdict(table, chain_id) is False
 
+    def rejects_results(self, tables: Collection[TableId], chain_id: ChainId) -> bool:
+        """Return True if the chain's verifier is known to reject every table. A guard's resume affects no result."""
+        known = [self._facts(table, chain_id) for table in tables]
+        return bool(known) and all(
+            facts is not None and not judge_table(facts).is_accepted for facts in known
+        )
+
     def chains_rejecting(self, tables: Collection[TableId], stream: Hashable = None) -> list[ChainId]:
         """Return the chains that are known to reject every table. With `stream`, its feeds count too."""
         return [

@@ -15,6 +15,11 @@ from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.acceptance import TableId
+from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.port import StartRejection
+from hourglass.extensions.schedules.jobs.renewals import RenewalWork
+from hourglass.extensions.schedules.metrics import schedule_metric_families
+from hourglass.reasons import Reason
 from hourglass.records.stream_health import describe_problems
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.renewals import MemoryRenewals
@@ -115,6 +120,7 @@ def test_only_the_source_chains_rejection_restarts_a_watcher(
     async def script(run: Run) -> None:
         async def read(chain_id: int, table: TableId) -> TableFacts:
             facts = await read_memory_table(run.network.aggregator.chain, table)
+            facts = replace(facts, resumed_at=facts.latest)  # A guard's resume is no rejection.
             return replace(facts, is_disabled=chain_id == rejecting and facts.timestamp < facts.latest)
 
         checks = {chain_id: partial(read, chain_id) for chain_id in (31_337, 8_453)}
@@ -202,3 +208,51 @@ def test_a_reboot_beside_a_silent_newcomer_alerts_and_the_watcher_acts_once_it_a
     assert simulate(keeper(lambda: [7] if now() > 280 else [], is_scheduled=True), 350, script).times(
         "Delivered"
     )
+
+
+@pytest.mark.parametrize(("answers", "expected"), [(False, ["RUNNING"]), (True, ["CANCELLED", "RUNNING"])])
+def test_a_reboot_moves_a_watcher_only_if_the_newcomer_answers(answers: bool, expected: list[str]) -> None:
+    async def script(run: Run) -> None:
+        (newcomer,) = await admit(run, 60)
+        if answers:
+            run.start_agent(newcomer, run.workflow, 0.05)
+        await asyncio.gather(run.reboot(0, 90, True), run.reboot(1, 90, True))
+
+    run = simulate(keeper(list, is_scheduled=True), 260, script)
+    assert statuses(run) == expected
+    assert run.tick_times[-1] > 240
+
+
+def test_a_rejected_renewal_exports_its_cause(monkeypatch: pytest.MonkeyPatch) -> None:
+    jobs = []
+
+    async def reject(job: RenewalWork, item: object) -> StartRejection:
+        jobs.append(job)
+        return StartRejection(Reason.SCHEDULE_UNPAID, "DailyLimitReached(1, 2)")
+
+    monkeypatch.setattr(RenewalWork, "_prepare", reject)
+    simulate(keeper(list, is_scheduled=True), 110, lambda run: change_operators(run, removed=2, stopped=2))
+    due = next(schedule_metric_families(None, jobs[0].pending_items()))
+    assert [each.labels for each in due.samples if each.value] == [
+        {"state": "failing", "reason": "daily_limit"}
+    ]
+
+
+def test_a_lost_race_pauses_only_that_schedules_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
+    process, tried = RenewalWork.process_item, []
+
+    async def lose(call: object) -> None:
+        error = RevertedError(Reason.NOT_DUE, "NotWatching")
+        error.was_mined = True
+        raise error
+
+    async def race(job: RenewalWork, item: object) -> None:
+        job.send = lose
+        tried.append((job, item))
+        await process(job, item)
+
+    monkeypatch.setattr(RenewalWork, "process_item", race)
+    simulate(keeper(list, is_scheduled=True), 110, lambda run: change_operators(run, removed=2, stopped=2))
+    ((job, item),) = tried
+    other = replace(item, stream=item.stream._replace(starter=new_account().address))
+    assert job.earliest_start_time(other) < 110 < job.earliest_start_time(item)

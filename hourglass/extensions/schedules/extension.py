@@ -72,7 +72,8 @@ class SchedulesExtension(Extension):
 
     def metrics(self) -> Iterator[Family]:
         """Return the metrics of due starts and deposits."""
-        return schedule_metric_families(self._starts)
+        renewals = [renewal for job in self._renewals for renewal in job.pending_items()]
+        return schedule_metric_families(self._starts, renewals)
 
     def console_pages(self) -> Sequence[ConsolePage]:
         """Return the schedule list and the page of a single schedule."""

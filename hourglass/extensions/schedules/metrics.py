@@ -1,12 +1,13 @@
 """Metrics of schedules."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.metrics import COUNTER, GAUGE, define_metric
 from hourglass.extensions.schedules.contracts.status import is_active
+from hourglass.extensions.schedules.jobs.renewals import DueRenewal
 from hourglass.extensions.schedules.jobs.starts import StartWork
 
 MAX_SCHEDULE_SERIES = 100
@@ -15,7 +16,7 @@ MAX_SCHEDULE_SERIES = 100
 DUE = define_metric(
     "schedules_due",
     GAUGE,
-    "Number of due scheduled executions, by state. The state `failing` means that the start failed. Its "
+    "Number of due scheduled executions, by state. The state `failing` means that a start or renewal failed. Its "
     "reason is `deposit`, `daily_limit`, `gas_price`, `transaction` if it could not be sent, or a reason code.",
     "state",
     "reason",
@@ -36,7 +37,7 @@ ABANDONED = define_metric(
 METRICS = (DUE, DEPOSIT_EXHAUSTION_TIME, STARTED, ABANDONED)
 
 
-def schedule_metric_families(work: StartWork | None) -> Iterator[Family]:
+def schedule_metric_families(work: StartWork | None, renewals: Iterable[DueRenewal] = ()) -> Iterator[Family]:
     """Yield the schedule metrics. Counts are zero if the node serves no schedules."""
     counts: Counter[tuple[str, ...]] = Counter({("waiting", ""): 0, ("failing", ""): 0})
     if work is not None:
@@ -44,6 +45,7 @@ def schedule_metric_families(work: StartWork | None) -> Iterator[Family]:
             work.failure_cause(start) for start in work.starts.iter_occurrences() if not start.is_started
         )
         counts.update(("failing" if cause else "waiting", cause) for cause in causes)
+    counts.update(("failing", renewal.obstacle) for renewal in renewals if renewal.obstacle)
     yield DUE.with_samples(counts)
     active = [
         overview

@@ -10,7 +10,7 @@ from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.declared.terms import Term, bound_terms, exact_duration, format_stake
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import ConsumerDeployer
-from hourglass.operations.feeds.limits import choose_min_stake
+from hourglass.operations.feeds.limits import choose_min_stake, low_stake_warning
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.feeds.stream_feeds import (
     DEFAULT_MAX_AGE_S,
@@ -38,6 +38,7 @@ class FeedDesign:
     terms: list[Term]
     deploy: Callable[[Site, RegisteredWorkflow, Address], Awaitable[Address]]
     """Deploys the feed for a registered version, with the policy at an address."""
+    warning: str = ""
 
 
 def integer_phases(workflow: Workflow) -> set[str]:
@@ -93,7 +94,7 @@ async def design_feed(
         design = await _design_stream_feed(chain, config, version, index, is_new)
     else:
         design = _design_price_feed(config, version, index, is_new)
-    return FeedDesign(design.contract, common + design.terms, design.deploy)
+    return FeedDesign(design.contract, common + design.terms, design.deploy, design.warning)
 
 
 def _bound_options(config: FeedConfig) -> BoundOptions:
@@ -184,4 +185,5 @@ async def _design_stream_feed(
         feed = await deploy_stream_feed(site, registered, index, options, description, price_id)
         return feed.deployed.address
 
-    return FeedDesign("GuardedStreamFeed" if keyed is None else "KeyedFeed", terms, deploy)
+    warning = low_stake_warning(config.min_stake, sum(state.total_weights[:1]), phase.required_stake)
+    return FeedDesign("GuardedStreamFeed" if keyed is None else "KeyedFeed", terms, deploy, warning)

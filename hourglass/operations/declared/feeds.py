@@ -248,6 +248,8 @@ class PolicyPlanner:
     async def _plan_feed(self, feed: DeclaredFeed) -> None:
         design = await self._design(feed, is_new=True)
         await self._check_deployment(feed, design)
+        if design.warning:
+            self.plan.notes.append(f"! {feed.name} on chain {feed.chain_id}: {design.warning}")
         self._warn_unless_pushed(feed)
 
         async def deploy() -> None:

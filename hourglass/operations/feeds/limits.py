@@ -10,6 +10,8 @@ MIN_TABLE_AGE_S = 60
 
 A smaller value is probably a mistake, such as typing "10" when "10d" was meant.
 """
+LOW_STAKE_DIVISOR = 10
+"""A default minimum gets a warning if it is below the set's stake divided by this number."""
 
 
 def choose_min_stake(given: int | None, state: OperatorSetState, required: int = 0) -> int:
@@ -29,6 +31,17 @@ def choose_min_stake(given: int | None, state: OperatorSetState, required: int =
             "would reject every certificate. Lower --min-stake, or have more stake allocated."
         )
     return minimum
+
+
+def low_stake_warning(given: int | None, total: int, required: int) -> str:
+    """Return a warning if a new feed's default minimum is far below half of the set's stake, or an empty string."""
+    if given or not 0 < required * LOW_STAKE_DIVISOR < total:
+        return ""
+    return (
+        f"The feed's minimum stake is the phase's {required:,}, but the operator set holds {total:,}. If most stake "
+        "leaves, the remaining operators can still set its value. The minimum is immutable: choose a higher one with "
+        "the feed's `min_stake` or with --min-stake."
+    )
 
 
 def avs_table_age(state: OperatorSetState) -> int:

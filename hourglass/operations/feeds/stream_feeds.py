@@ -13,7 +13,12 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.consumer_lookup import read_consumers
 from hourglass.operations.feeds.bounds import Bounds
-from hourglass.operations.feeds.limits import avs_table_age, choose_min_stake, parse_table_age
+from hourglass.operations.feeds.limits import (
+    avs_table_age,
+    choose_min_stake,
+    low_stake_warning,
+    parse_table_age,
+)
 from hourglass.operations.feeds.site import DeployedContract, Site
 from hourglass.operations.feeds.subscribing import connect_consumer, require_policy_of
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
@@ -135,6 +140,8 @@ async def _deploy_feed(
     old, new = compute_create2_address(encode(earlier)), compute_create2_address(encode(limits))
     if options.keeps_earlier and old != new and await _keeps_earlier_feed(site, registered, index, old, new):
         limits = earlier
+    elif warning := low_stake_warning(options.min_stake, state.total_weights[0], stream_phase.required_stake):
+        payer.progress.note(f"! {warning}")
     if warning := expiry_warning(
         limits.max_age_s, stream_phase, state, (await source_chain.head()).timestamp
     ):

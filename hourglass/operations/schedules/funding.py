@@ -8,7 +8,7 @@ from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts.budget import START_GAS
+from hourglass.extensions.schedules.contracts.budget import START_GAS, peak_starts
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.payer import Payer
@@ -47,7 +47,10 @@ async def find_funding_warnings(
     """Return the `funding_warnings` at the chain's current prices."""
     start_wei, gas_price_wei = await estimate_start(chain, workflow, initiator, schedule, limits)
     starts_per_day = expected_starts_per_day(workflow.definition, schedule)
-    return list(funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei, is_declared))
+    peak = peak_starts(workflow.definition, schedule) if is_declared else 0
+    return list(
+        funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei, is_declared, peak)
+    )
 
 
 def describe_allowance(starts: int) -> str:
@@ -158,10 +161,12 @@ def funding_warnings(
     limits: SpendingLimits,
     deposit_wei: int,
     is_declared: bool = False,
+    peak: int = 0,
 ) -> Iterator[str]:
     """Yield a warning for each limit or deposit that is too low for the expected starts. Does no I/O.
 
     `is_declared` is True if the limits come from the project file, which would override `hourglass schedule limit`.
+    `peak` is the number of starts that alarms or events can cause on a busy day.
     """
 
     def remedy(setting: str) -> str:
@@ -188,4 +193,10 @@ def funding_warnings(
             f"The schedule may spend {format_ether(per_day_wei)} a day, which pays for about "
             f"{per_day_wei // start_wei:,} of {starts_per_day:,.0f} starts. The others wait for the next day (UTC). "
             f"{remedy('per_day')}"
+        )
+    elif per_day_wei < peak * start_wei:
+        yield (
+            f"The daily limit of {format_ether(per_day_wei)} allows {describe_allowance(per_day_wei // start_wei)}, "
+            f"but a busy day can take {peak:,}, or {format_ether(peak * start_wei)}. At the limit, nothing starts "
+            f"until the next day (UTC). {remedy('per_day')}"
         )

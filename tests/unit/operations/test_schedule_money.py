@@ -59,3 +59,13 @@ def test_a_running_stream_holds_off_the_next_start(overlap: str, starts: int) ->
         return 7
 
     assert expected_starts_per_day(workflow.compile(), build_schedule("1m", overlap=overlap)) == starts
+
+
+def test_a_limit_below_a_busy_days_starts_gets_a_warning() -> None:
+    def warn(starts: int) -> str:
+        return " ".join(
+            funding_warnings(0.3, START, GWEI, SpendingLimits(starts * START, GWEI), ETHER, True, 24)
+        )
+
+    assert "about 8 starts or actions a day, but a busy day can take 24" in warn(8)
+    assert not warn(24)

@@ -88,6 +88,18 @@ def busy_day_starts(definition: WorkflowDefinition, timing: Schedule | None) -> 
     return min(occurrences_per_day(timing), int(idle) + BUSY_DAY_STARTS)
 
 
+def peak_starts(definition: WorkflowDefinition, timing: Schedule | None) -> int:
+    """Return the starts of a busy day, or of a day with a persistent alarm if those are more."""
+    return max(int(busy_day_starts(definition, timing)), _persistent_alarm_starts(definition, timing))
+
+
+def _persistent_alarm_starts(definition: WorkflowDefinition, timing: Schedule | None) -> int:
+    depths = [plan.depth for plan in map(alarm_plan_of, definition.phases) if plan]
+    if timing is None or not depths:
+        return 0
+    return min(most_actions(DAY_S, max(depths)) + SPARE_STARTS, ceil(occurrences_per_day(timing)))
+
+
 def default_daily_limit(
     definition: WorkflowDefinition,
     timing: Schedule | None,
@@ -100,10 +112,7 @@ def default_daily_limit(
     The limit may exceed the deposit, so that a top-up is enough to restart a schedule that began with little ether.
     """
     starts = ceil(max(1, busy_day_starts(definition, timing)) * LIMIT_MARGIN)
-    depths = [plan.depth for plan in map(alarm_plan_of, definition.phases) if plan]
-    if timing is not None and depths:
-        worst = most_actions(DAY_S, max(depths)) + SPARE_STARTS
-        starts = max(starts, min(worst, ceil(occurrences_per_day(timing))))
+    starts = max(starts, _persistent_alarm_starts(definition, timing))
     gas_wei = START_GAS * gas_price_wei
     return max(deposit_wei // DEFAULT_DEPOSIT_DAYS, starts * (fee_wei + gas_wei) + GAS_SPIKE_FACTOR * gas_wei)
 

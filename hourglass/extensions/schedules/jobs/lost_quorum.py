@@ -9,16 +9,26 @@ from hourglass.workflow.identifiers import Address, BasisPoints
 
 
 def restores_quorum(
-    old: AnyTable, new: AnyTable, threshold: BasisPoints, absent: Set[Address], *, is_stalled: bool
+    old: AnyTable,
+    new: AnyTable,
+    threshold: BasisPoints,
+    absent: Set[Address],
+    *,
+    is_stalled: bool,
+    outsiders: Set[Address] | None = None,
 ) -> bool:
     """Return True if the remaining operators lack a quorum in the old table, and have one in the new table.
 
-    Members that are new, or have a new key, may not run an agent yet. They count only for a stream that has stalled,
-    because that stream has nothing to lose.
+    Members that are new, or have a new key, may not run an agent yet. They count only for a stream that has stalled.
+    A watcher loses its old execution, so it passes the `outsiders` that answer, and only those count while its old
+    quorum can return.
     """
     kept = _unchanged_members(old, new)
     present = kept - absent
-    expected = present | (new.members - kept) if is_stalled else present
+    newcomers = new.members - kept
+    if outsiders is not None and _has_quorum(old, kept, threshold):
+        newcomers &= outsiders
+    expected = present | newcomers if is_stalled else present
     return not _has_quorum(old, present, threshold) and _has_quorum(new, expected, threshold)
 
 

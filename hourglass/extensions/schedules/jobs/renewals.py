@@ -24,6 +24,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.errors import name_obstacle
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.extensions.schedules.jobs.action_quorum import ActionQuorum
@@ -79,6 +80,8 @@ class DueRenewal:
     executions: list[_Running]
     progress: RetryState
     is_sent_here: bool = False
+    obstacle: str = ""
+    """Why the last try was rejected, as a metric's label. Empty if it was not."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -222,7 +225,7 @@ class RenewalWork(Work[DueRenewal]):
         if current[0].stream.starter is not None:
             # Only the source chain verifies a watcher's result under the watcher's table.
             source = self.source.chain.chain_id
-            return [(source, key) for key in keys if source in self.tables.chains_rejecting(tables)]
+            return [(source, key) for key in keys if self.tables.rejects_results(tables, source)]
         return [(chain_id, key) for key in keys for chain_id in self.tables.chains_rejecting(tables, key)]
 
     def _would_help(self, table: TableId, executions: list[_Running]) -> bool:
@@ -283,7 +286,12 @@ class RenewalWork(Work[DueRenewal]):
                 return None
             absent = {Address.parse(entry["operator"]) for entry in health["absent"]}
             if not restores_quorum(
-                terms.table, latest, terms.phase.consensus_threshold, absent, is_stalled=is_stalled
+                terms.table,
+                latest,
+                terms.phase.consensus_threshold,
+                absent,
+                is_stalled=is_stalled,
+                outsiders=None if stream.starter is None else driver.live_outsiders(),
             ):
                 return None
             table = TableId(stream.operator_set, latest.reference_timestamp)
@@ -314,7 +322,8 @@ class RenewalWork(Work[DueRenewal]):
         """Return the start of this node's turn. All streams of a creator have the same leader."""
         creator = item.stream.creator
         turn = self.turns.turn_starts_at(item.progress, ExecutionId(keccak(creator)))
-        return max(turn, self._paused_until.get(creator, 0.0))
+        payers = creator, item.stream.starter or creator
+        return max(turn, *(self._paused_until.get(payer, 0.0) for payer in payers))
 
     def fairness_group(self, item: DueRenewal) -> Address:
         """Group by creator, so that one creator cannot starve another."""
@@ -327,10 +336,12 @@ class RenewalWork(Work[DueRenewal]):
     async def process_item(self, item: DueRenewal) -> None:
         """Simulate the renewal, and send it if the simulation succeeds."""
         ready = await self._prepare(item)
+        item.obstacle = ""
         if isinstance(ready, StartRejection):
             if ready.is_over:  # Another aggregator was faster.
                 item.progress.mark_done(self.now)
                 return
+            item.obstacle = name_obstacle(ready)
             if ready.detail != item.progress.error:
                 self.log_event(item, "a stream cannot be renewed", ready.reason, ready.detail, is_bad=True)
             item.progress.record_rejection(self.now, ready.detail)
@@ -344,7 +355,9 @@ class RenewalWork(Work[DueRenewal]):
             receipt = await self.send(ready)
         except RevertedError as error:
             if error.was_mined and error.error_name != "NoNewerTable":
-                self._paused_until[item.stream.creator] = self.now + REVERT_BACKOFF_S
+                # A lost race must not delay the creator's other streams.
+                schedule = item.stream.starter if error.error_name == "NotWatching" else None
+                self._paused_until[schedule or item.stream.creator] = self.now + REVERT_BACKOFF_S
             raise
         item.is_sent_here = True
         item.progress.mark_done(self.now)
@@ -353,7 +366,7 @@ class RenewalWork(Work[DueRenewal]):
     def _is_about_to_act(self, running: _Running) -> bool:
         """Return True if a watcher has an alarm or a result that its own table can still bring on-chain."""
         driver = running.attempt.driver
-        if driver is None or self.tables.is_rejected(running.table, self.source.chain.chain_id):
+        if driver is None or self.tables.rejects_results({running.table}, self.source.chain.chain_id):
             return False
         health = driver.stream_health()
         has_alarm = health is not None and "alarm" in health and health["state"] not in STOPPED_REASONS
