@@ -338,7 +338,7 @@ class Reader:
         (self.folder / key_file).unlink()
         signers = None
         for chain_id, chain in self.chains.items():
-            safe = terminal.safes[chain_id] = await RealSafe.deploy(chain, signers)
+            safe = terminal.safes[chain_id] = await RealSafe.deploy(chain, signers, 20 * 10**18)
             signers = safe.owners
         terminal.variables["SIGN"] = f"--safe={safe.address}"
         return str(safe.address)
