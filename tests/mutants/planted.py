@@ -149,7 +149,7 @@ MUTANTS = (
         "a restarted agent trusts any journal",
         "however long the agent was away",
         "agent/journal/freshness.py",
-        "    if alive is not None and now - alive <= trusted_s:",
+        "    if alive is not None and max(now - alive, local_age_s) <= trusted_s:",
         "    if True:",
         test="tests/unit/agent/test_journal_watermark.py::test_stale_journal_raises_the_watermark",
     ),
