@@ -265,7 +265,10 @@ async def wait_until_ended(world: SimulatedNetwork, chosen: Collection[Execution
 async def wait_for_schedules(world: SimulatedNetwork) -> None:
     """Wait, up to a time limit, until the schedules have ended and all their due executions have run."""
     # The checks read only mined blocks, and a transaction in the mempool can still trigger an execution.
+    head = world.ledger.head
     await asyncio.sleep(BLOCK_S)
+    # If the miner's timer is due at the same instant, it may fire after this one.
+    await _wait_while(lambda: world.ledger.head == head, SCHEDULE_TIMEOUT_S)
 
     def is_busy() -> object:
         now = world.ledger.head.timestamp
