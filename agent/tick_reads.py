@@ -9,7 +9,7 @@ from agent.read_point import ReadBlock, ReadPoint
 from hourglass.chain.block_time import DatedBlock
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.port import Chain
+from hourglass.chain.port import Block, Chain
 from hourglass.chain.tick_blocks import TickBlock, TickBlockFinder
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -26,7 +26,11 @@ class TickReads:
     """Chooses the blocks of one agent's ticks."""
 
     def __init__(self, chain: Chain, log: BlockLog) -> None:
-        self._finder, self._head, self._log = TickBlockFinder(chain), CachedRead(chain.head, POLL_S), log
+        self._chain, self._finder, self._log = chain, TickBlockFinder(chain), log
+        self._head = CachedRead(self._read_head, POLL_S)
+
+    async def _read_head(self) -> Block:
+        return await self._chain.head()
 
     async def pin(self, tick: Tick, snapshot: ChainSnapshot, chain: Chain) -> tuple[ReadPoint, ChainSnapshot]:
         """Return the tick's read point on the handler's connection, and the snapshot with the time after the wait.

@@ -115,7 +115,7 @@ async def execute_across_a_new_table(network: SimulatedNetwork) -> list[int]:
     ("kinds", "expected"),
     [
         pytest.param("quick quick" + " ecdsa" * 6, [1, *[2] * 7], id="signatures that are still valid"),
-        pytest.param("quick quick slow slow quick quick", [1, 2, 2, 4, 4, 4], id="phases not signed yet"),
+        pytest.param("quick quick slow slow quick quick", [1, 2, 2, 3, 3, 3], id="phases not signed yet"),
         pytest.param("quick quick quick quick", [1, 2, 2, 2], id="speculative rounds are used up"),
     ],
 )

@@ -77,8 +77,7 @@ def node(group: asyncio.TaskGroup) -> Iterator[agent_node.AgentNode]:
     with tempfile.TemporaryDirectory() as folder, Journal.open(Path(folder) / "journal") as journal:
         signer = Signer(journal, samples.operator_keys(0))
         nothing: Any = None
-        chain: Any = SimpleNamespace(head=nothing)
-        yield agent_node.AgentNode(ME, Connections(chain, nothing, signer, Handlers(nothing, 1.0)), group)
+        yield agent_node.AgentNode(ME, Connections(nothing, nothing, signer, Handlers(nothing, 1.0)), group)
 
 
 @pytest.mark.parametrize(("signed_for", "valid"), [(4, True), (5, False)])

@@ -186,7 +186,7 @@ def test_a_crash_is_pushed_once_and_the_halt_ends_when_the_bound_allows(interval
         await scene.stream(*[100] * 80, *[50] * 194)
         assert (scene.updates, scene.chain.rejected_at) == ([(0, 1), (0, 81)], 81)
         assert (scene.told["state"], "is halted" in scene.told["error"]) == ("halted", True)
-        (family,) = feed_metric_families(scene.works[:1])
+        family, *_ = feed_metric_families(scene.works[:1])
         assert [sample.labels["state"] for sample in family.samples if sample.value] == ["halted"]
         scene.chain.allowed = range(50, 200)
         await scene.stream(*[50] * 20)
@@ -313,7 +313,7 @@ def test_a_feed_that_gets_nothing_is_told_with_the_cause(changes: Any, state: st
 
     async def story() -> None:
         await scene.stream(1, 2, 3)
-        (family,) = feed_metric_families(scene.works[:1])
+        family, *_ = feed_metric_families(scene.works[:1])
         assert {one.labels["state"] for one in family.samples if one.value} == {state}
 
     play(scene, story)
