@@ -16,6 +16,7 @@ import {Quorum} from "../../src/libraries/Quorum.sol";
 import {StreamProofs} from "../../src/libraries/StreamProofs.sol";
 import {EventSchedule} from "../../src/schedules/EventSchedule.sol";
 import {RenewalAccount} from "../../src/schedules/RenewalAccount.sol";
+import {ScheduleAccount} from "../../src/schedules/ScheduleAccount.sol";
 import {TimedSchedule} from "../../src/schedules/TimedSchedule.sol";
 import {NotingConsumer} from "../support/Consumers.sol";
 import {MeteredStreams} from "../support/MeteredStreams.sol";
@@ -172,6 +173,20 @@ contract ScheduleReimbursementsTest is Scheduling, Inflating {
         vm.prank(stranger);
         bytes32 early = schedule.start(transferOf(5, 0));
         assertPaysForNothingAdded(aggregator, address(schedule), abi.encodeCall(schedule.replace, (early)), 1, 0);
+    }
+
+    function test_TimedSchedule_renew_paysForNothingAdded() external {
+        Types.PhaseDefinition[] memory phases = two();
+        phases[0] = by(continuous("due", 1, 1), 1);
+        phases[0].metadata = abi.encode(1, 1, bytes("keep=latest median"));
+        registered(phases);
+        TimedSchedule.Terms memory terms = everyHour();
+        terms.overlap = ScheduleAccount.Overlap.SKIP;
+        address schedule = schedules.create{value: 1 ether}(terms, limited(1 ether));
+        bytes32 original = TimedSchedule(payable(schedule)).startNow();
+        vm.warp(START + 1);
+        scripted.setTableOf(AVS, 1, uint32(START) + 1, 0, STAKE);
+        assertPaysForNothingAdded(aggregator, schedule, abi.encodeCall(TimedSchedule.renew, (original)), 1, 0);
     }
 
     function test_RenewalAccount_renew_paysForNothingAdded() external {
