@@ -85,13 +85,23 @@ class OperatorSetState:
             return None
         return ChainTime(self.reference_timestamp + self.lifetime_s)
 
+    def age_facts(self, now: int) -> TableFacts | None:
+        """Describe the latest table as if its stake and root were valid. Return None if the set has no table."""
+        if (at := self.reference_timestamp) is None:
+            return None
+        return TableFacts(
+            as_of=now,
+            timestamp=at,
+            latest=at,
+            total_stake=1,
+            staleness_s=self.max_staleness_s,
+            interval_s=self.renewed_every_s,
+        )
+
     def is_stale(self, now: int, needed_s: int = 0) -> bool:
         """Return True if the latest table is too old to last for `needed_s`, whatever its stake and root."""
-        if (at := self.reference_timestamp) is None:
+        if (facts := self.age_facts(now)) is None:
             return False
-        facts = TableFacts(
-            as_of=now, timestamp=at, latest=at, total_stake=1, staleness_s=self.max_staleness_s
-        )
         return not judge_table(
             facts, TableLimits(max_age_s=self.max_table_age_s, needed_s=needed_s)
         ).is_accepted

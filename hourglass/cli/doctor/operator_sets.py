@@ -6,7 +6,7 @@ from dataclasses import replace
 from hourglass.certificate.certification import AnyTable, registered_key
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.table_rule import TableFacts, TableLimits
+from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block
@@ -93,17 +93,9 @@ def _evaluate_operator_set(state: OperatorSetState, head: Block, resources: Node
 
 def check_table_freshness(state: OperatorSetState, head: Block) -> CheckResult | None:
     """Return a failure if the latest operator table is stale, a warning if it will be soon, or otherwise None."""
-    if (at := state.reference_timestamp) is None:
-        return None
     # Other checks judge the stake and the root.
-    facts = TableFacts(
-        as_of=head.timestamp,
-        timestamp=at,
-        latest=at,
-        total_stake=1,
-        staleness_s=state.max_staleness_s,
-        interval_s=state.renewed_every_s,
-    )
+    if (facts := state.age_facts(head.timestamp)) is None:
+        return None
     return grade_table(facts, TableLimits(max_age_s=state.max_table_age_s))
 
 

@@ -71,6 +71,12 @@ class _Running(NamedTuple):
     action: ActionQuorum | None
 
 
+def _keep_newest_version(executions: list[_Running]) -> list[_Running]:
+    """Drop the executions of older versions, because feeds and readers never return to one."""
+    newest = max(running.version for running in executions)
+    return [running for running in executions if running.version == newest]
+
+
 @dataclass(slots=True, eq=False)
 class DueRenewal:
     """A stream that would work under the latest table, unlike all executions of its newest version."""
@@ -217,9 +223,7 @@ class RenewalWork(Work[DueRenewal]):
 
     def _list_rejections(self, executions: list[_Running]) -> list[tuple[ChainId, StreamKey]]:
         """Return each chain and phase for which the chain or its feed rejects all tables of the newest version."""
-        # Feeds and readers never return to an older version, so its executions are no substitute.
-        newest = max(running.version for running in executions)
-        current = [running for running in executions if running.version == newest]
+        current = _keep_newest_version(executions)
         tables = {running.table for running in current}
         keys = dict.fromkeys(running.key for running in current)
         if current[0].stream.starter is not None:
@@ -236,8 +240,7 @@ class RenewalWork(Work[DueRenewal]):
 
     def _helps_chain(self, table: TableId, executions: list[_Running]) -> bool:
         """Return True if `table` would make proofs valid again for all readers on some chain."""
-        newest = max(running.version for running in executions)
-        tables = {running.table for running in executions if running.version == newest}
+        tables = {running.table for running in _keep_newest_version(executions)}
         return any(self.tables.verdict(table, chain_id) for chain_id in self.tables.chains_rejecting(tables))
 
     async def _is_admitted(self, item: DueRenewal, account: Address) -> bool:
@@ -272,8 +275,8 @@ class RenewalWork(Work[DueRenewal]):
 
         A watcher moves before it stalls, because a slow stream would show the stall only hours later.
         """
-        newest, table = max(running.version for running in executions), None
-        for running in (running for running in executions if running.version == newest):
+        table = None
+        for running in _keep_newest_version(executions):
             driver = running.attempt.driver
             if driver is None or (health := driver.stream_health()) is None:
                 return None

@@ -90,6 +90,15 @@ def withdraw_credit(progress: CallState, account: Address) -> int:
     return amount
 
 
+def debit_balance(progress: CallState, account: Address, balance_wei: int, amount: int) -> int:
+    """Return an account's balance after it pays `amount`. If the balance is too low, collect its refunds first."""
+    if amount > balance_wei and progress.fees.is_installed:
+        balance_wei += withdraw_credit(progress, account)
+    if amount > balance_wei:
+        raise revert_error("DepositTooSmall", amount, balance_wei)
+    return balance_wei - amount
+
+
 def _set_vault(progress: CallState, vault: Address) -> None:
     require_admin(progress, "DEFAULT_ADMIN_ROLE")
     if vault not in (VAULT, ZERO_ADDRESS):

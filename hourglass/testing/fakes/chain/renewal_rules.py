@@ -8,7 +8,7 @@ from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.testing.fakes.chain.fee_rules import quote_execution, withdraw_credit
+from hourglass.testing.fakes.chain.fee_rules import debit_balance, quote_execution
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.schedule_rules import DAY_S, overdue_phases
 from hourglass.testing.fakes.chain.schedule_state import (
@@ -133,13 +133,8 @@ class RenewalCall:
         self._update(spent_on=today, spent_wei=total_today)
 
     def _pay(self, amount: int) -> None:
-        """Pay from the account's balance. If the balance is too low, collect the account's refunds first."""
-        balance_wei = self._account.balance_wei
-        if amount > balance_wei and self.progress.fees.is_installed:
-            balance_wei += withdraw_credit(self.progress, self.address)
-        if amount > balance_wei:
-            raise revert_error("DepositTooSmall", amount, balance_wei)
-        self._update(balance_wei=balance_wei - amount)
+        balance_wei = debit_balance(self.progress, self.address, self._account.balance_wei, amount)
+        self._update(balance_wei=balance_wei)
 
     @property
     def _account(self) -> StoredRenewalAccount:

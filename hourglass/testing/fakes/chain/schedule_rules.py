@@ -15,7 +15,7 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.chain.fee_rules import quote_execution, withdraw_credit
+from hourglass.testing.fakes.chain.fee_rules import debit_balance, quote_execution
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.schedule_state import (
     SCHEDULES,
@@ -343,13 +343,8 @@ class ScheduleCall:
         return fee + gas_wei
 
     def _pay(self, amount: int) -> None:
-        """Pay from the schedule's balance. If the balance is too low, collect the schedule's refunds first."""
-        balance_wei = self._schedule.balance_wei
-        if amount > balance_wei and self.progress.fees.is_installed:
-            balance_wei += withdraw_credit(self.progress, self.address)
-        if amount > balance_wei:
-            raise revert_error("DepositTooSmall", amount, balance_wei)
-        self._update_schedule(balance_wei=balance_wei - amount)
+        balance_wei = debit_balance(self.progress, self.address, self._schedule.balance_wei, amount)
+        self._update_schedule(balance_wei=balance_wei)
 
     def _spend(self, amount: int) -> None:
         record, today = self._schedule, self.progress.now // DAY_S
