@@ -64,7 +64,7 @@ class Alerts:
         watch = self._watches.get(str(machine.address))
         if watch is None:
             if now() - self._down_since.setdefault(machine, now()) >= NODE_DOWN.after_s:
-                self.firings.append(Firing(now(), machine.name, "NodeDown", {}))
+                self.firings.append(Firing(now(), machine.name, "NodeDown"))
             return
         self._down_since.pop(machine, None)
         await watch._evaluate()
@@ -72,4 +72,4 @@ class Alerts:
             if alert.is_firing and alert.last_true_at == watch._metrics.now:
                 name = alert.labels["alertname"].removeprefix("Hourglass")
                 reason = alert.annotations.get("reason", "").partition(":")[0]
-                self.firings.append(Firing(now(), machine.name, f"{name} {reason}".strip(), alert.labels))
+                self.firings.append(Firing(now(), machine.name, f"{name} {reason}".strip()))

@@ -96,7 +96,6 @@ class Firing:
     at: float
     node: str
     text: str
-    labels: dict
 
 
 @dataclass

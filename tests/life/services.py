@@ -1,6 +1,7 @@
 """For each template: its user's contracts, what makes work due, and the effect that counts as done."""
 
 import asyncio
+from abc import ABC, abstractmethod
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from math import inf
@@ -121,7 +122,7 @@ class Blank(Service):
         self.chain.change_state(schedules={address: stored})
 
 
-class ConsumerService(Service):
+class ConsumerService(Service, ABC):
     """The effect is a call of a guarded consumer."""
 
     takes_old_results = False
@@ -141,9 +142,9 @@ class ConsumerService(Service):
         if result.phase_started_at + self.max_result_age_s < self.chain.epoch + now():
             raise ConsumerReverted(revert("ResultExpired", result.phase_started_at, self.max_result_age_s))
 
+    @abstractmethod
     def describe(self, result) -> str:
         """Name the work that a delivered result does."""
-        raise NotImplementedError
 
     def pending_at(self, block):
         time = self.chain.time_of(block)

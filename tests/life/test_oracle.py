@@ -31,7 +31,7 @@ NAMED = [(DAY + 200, "NodeNotReady bus_unreachable")]
     ],
 )
 def test_the_verdict_on_one_piece_of_work(done_after_s, periods, alerts, found):
-    firings = [Firing(time, "a node", text, {}) for time, text in alerts]
+    firings = [Firing(time, "a node", text) for time, text in alerts]
     verdict = judge([Work("work", DAY, DAY + done_after_s)], WITHIN_S, [], periods, firings, 2 * DAY)
     assert verdict.counts.keys() == {"due", *found}
     assert len(verdict.faults) == len(found - {"on time", "held up"})
