@@ -73,7 +73,7 @@ class SlotReader:
     _digests: BoundedCache[bytes, bytes | None] = field(default_factory=lambda: BoundedCache(MAX_EXECUTIONS))
     """The release digest in each recent definition, by the definition's hash. Finding it decodes every phase."""
     _needs_deferral: BoundedCache[bytes, bool] = field(default_factory=lambda: BoundedCache(MAX_EXECUTIONS))
-    """By the definition's hash: True if a restart during the ticks could keep a later phase from being signed."""
+    """A flag for each definition's hash: True if a restart during the ticks could leave a later phase unsigned."""
 
     def __post_init__(self) -> None:
         self._changes = StateChanges(self.chain, self.streams.apply)

@@ -71,7 +71,7 @@ AT_RISK = define_metric(
     GAUGE,
     "Open phases that may miss their threshold, because half of their time has passed or recent participation "
     "predicts too little stake. Excludes CONTINUOUS phases. A phase that waits for a condition counts only if "
-    "too many operators report `below_watermark`.",
+    "too many operators are silent or report `below_watermark`.",
 )
 INBOX = define_metric("inbox_events", GAUGE, "Events queued in the inboxes of open sessions.")
 FOLLOWED_BLOCK = define_metric("followed_block", GAUGE, "The latest block whose events have been read.")

@@ -33,7 +33,7 @@ class Origin(NamedTuple):
 
 
 class FeedTerms(NamedTuple):
-    """What a stream's feed on one chain requires."""
+    """The requirements of a stream's feed on one chain."""
 
     limits: TableLimits
     admits: Callable[[Address], Awaitable[bool]]

@@ -30,7 +30,7 @@ log = structlog.get_logger(__name__)
 
 
 class TableNeed(NamedTuple):
-    """What a phase or a feed needs of an operator set's tables."""
+    """The requirements of a phase or a feed for an operator set's tables."""
 
     operator_set: OperatorSetId
     subject: str

@@ -40,7 +40,7 @@ REASONS = {
 
 
 class Remedy(Enum):
-    """What ends a rejection. Each value is the advice."""
+    """The remedy for a rejection. Each value is the advice."""
 
     RENEW = (
         "The latest table would be accepted, so the stream needs a new execution. Aggregators start one if the "
@@ -58,7 +58,7 @@ class Remedy(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TableLimits:
-    """What a contract requires of a table, in addition to the verifier. The defaults require nothing."""
+    """A contract's requirements for a table, in addition to the verifier's. The defaults require nothing."""
 
     max_age_s: int = 0
     """0 means no limit."""

@@ -273,7 +273,7 @@ class StakeChecks:
 
 
 def _grade_starts(uses: Iterable[Use], latest: TableFacts, max_age_s: int) -> Iterator[CheckResult]:
-    """Warn of each workflow with a phase that cannot start. It is no failure, because it may be unused."""
+    """Warn of each workflow with a phase that cannot start. Do not fail, because it may be unused."""
     verdicts = {
         use.name: verdict
         for use in uses

@@ -100,7 +100,7 @@ class TrackedFeed:
     """The bounds of the contract at `bound_of`, or None if no price can halt it."""
     bound_of: Address | None = None
     limits: TableLimits = field(default_factory=TableLimits)
-    """What the contract at `bound_of` requires of an operator table."""
+    """The limits that the contract at `bound_of` sets for an operator table."""
     outliers: dict[bytes, int] = field(default_factory=dict)
     """For each key, the time of the latest value that could halt the feed. The key is due until the feed is past that
     value, even if the price has returned, so that a third party cannot submit it later.
