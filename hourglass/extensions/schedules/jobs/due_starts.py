@@ -4,7 +4,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, RetryState, WorkState
-from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedule, Occurrence, Skip
+from hourglass.extensions.schedules.contracts.port import (
+    EventScan,
+    EventSchedule,
+    Occurrence,
+    Skip,
+    StartRejection,
+)
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 CHECKS_UNTIL_FINAL = 3
@@ -24,8 +30,13 @@ class DueStart:
     progress: RetryState
     may_restart: bool = False
     """True if the occurrence may need a restart later, because its execution can still fail without a result."""
-    skip: Skip | None = None
-    """Set if the last check found that the occurrence is skipped. It then counts as started."""
+    rejection: StartRejection | None = None
+    """The reason why the last check did not lead to a start."""
+
+    @property
+    def skip(self) -> Skip | None:
+        """Set if the last check found that the occurrence is skipped. It then counts as started."""
+        return None if self.rejection is None else self.rejection.skip
 
     @property
     def is_started(self) -> bool:

@@ -417,7 +417,7 @@ class StartWork(Work[DueStart]):
         occurrence, schedule = start.occurrence, start.occurrence.schedule
         try:
             ready = await self._prepare_start(occurrence)
-            start.skip = ready.skip if isinstance(ready, StartRejection) else None
+            start.rejection = ready if isinstance(ready, StartRejection) else None
             if isinstance(ready, StartRejection):
                 self._handle_start_rejection(start, ready)
                 return
@@ -527,7 +527,7 @@ class StartWork(Work[DueStart]):
 
     def failure_cause(self, start: DueStart) -> str:
         """Return the name of the obstacle to a due start, or an empty string if none is known."""
-        if (obstacle := self._obstacles.get(start.occurrence.schedule)) is not None:
+        if (obstacle := self._obstacles.get(start.occurrence.schedule, start.rejection)) is not None:
             return name_obstacle(obstacle)
         return "transaction" if start.progress.error else ""
 
