@@ -207,3 +207,17 @@ def test_a_missed_table_delays_a_recent_event_and_an_alert_reports_an_expired_on
     world = run("fraud-desk", script, 5 * DAY, table_age_s=11 * DAY)
     assert undone(world) == world.service.works[:1]
     assert {"TableOverdue", "ScheduleStands table_stale", "EventAbandoned"} <= alerts_of(world)
+
+
+def test_thefts_that_wait_hours_for_a_table_are_still_found():
+    async def script(world):
+        await world.sleep(DAY)
+        for delay_s in (20 * HOUR, 2 * MINUTE, 3 * HOUR):
+            await demand(world)
+            await world.sleep(delay_s)
+        world.publish_table()
+
+    world = run("fraud-desk", script, 2 * DAY, table_age_s=12 * DAY)
+    assert len(world.chain.state.executions) == 3
+    assert len(world.service.works) == 2
+    assert not undone(world)

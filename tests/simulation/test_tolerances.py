@@ -160,7 +160,8 @@ async def test_the_fraud_desk_agrees_on_a_thief_whose_funds_change_between_the_o
     payload = encode_event_payload(StartingEvent(event.emitter, bytes(32), 0, event.topics, event.data))
     observations = []
     for received in (victims, [*victims, ("0x" + "a4" * 20, thief, 1)]):
-        token = {module["TRANSFER"]: received, "balanceOf(address)(uint256)": 100}
+        transfers = [*received, (thief, module["MIXER"], 50)]
+        token = {module["TRANSFER"]: transfers, "balanceOf(address)(uint256)": 100}
         ctx = context_for(module["investigate"], payload, chain={module["TOKEN"]: token})
         observations.append((await module["investigate"].handler(ctx), 50))
     assert agreed(module["investigate"], observations) > 0

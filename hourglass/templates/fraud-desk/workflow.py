@@ -16,11 +16,21 @@ TOKEN, FREEZER = contract_address("Token"), contract_address("Freezer")
 TRANSFER = "Transfer(address,address,uint256)"
 MIXER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"  # the mixer whose deposits are investigated
 MIN_AMOUNT = 50  # the minimum transfer and balance; on a real network, use a few thousand dollars' worth
-LOOK_BACK = "100m"  # the transfer history that operators read: an hour, plus the time for retries
+HOUR_S = 3_600
+LOOK_BACK_S = HOUR_S  # how much history operators read before the transfer to the mixer
 IGNORED_SOURCES = 2  # most people are funded by one or two accounts, so the two largest sources are ignored
 MAX_OTHER_PERCENT = 20  # funds from all other sources may be at most this share of the transfer
 
 desk = Workflow("service-name")
+
+
+async def locate_event(ctx: Context, sender: str) -> tuple[int, int]:
+    """Return the event's block and an upper bound on its age, because an outage can delay a start by a day."""
+    for age_s in range(300, 26 * HOUR_S, HOUR_S):
+        for transfer in await ctx.chain.events(TOKEN, TRANSFER, sender, MIXER, within=age_s):
+            if transfer.transaction_hash == ctx.event.transaction_hash:
+                return transfer.block, age_s
+    raise LookupError(f"the last day's logs lack the transfer in 0x{ctx.event.transaction_hash.hex()}")
 
 
 # The retries outlast an outage of half an hour.
@@ -42,10 +52,12 @@ async def investigate(ctx: Context) -> int:
         return 0  # anyone can emit a zero-value transfer for any sender
     if await ctx.chain.call(TOKEN, "balanceOf(address)(uint256)", sender) < MIN_AMOUNT:
         return 0  # the balance is too small to justify one of the limited daily freezes
+    block, age_s = await locate_event(ctx, sender)
     received_from = Counter[str]()
-    for transfer in await ctx.chain.events(TOKEN, TRANSFER, None, sender, within=LOOK_BACK):
-        source, _, received = transfer.args()
-        received_from[source] += received
+    for transfer in await ctx.chain.events(TOKEN, TRANSFER, None, sender, within=age_s + LOOK_BACK_S):
+        if transfer.block <= block:
+            source, _, received = transfer.args()
+            received_from[source] += received
     other_percent = sum(sorted(received_from.values())[:-IGNORED_SOURCES]) * 100 // int(amount)
     return 1 if other_percent > MAX_OTHER_PERCENT else 0
 
