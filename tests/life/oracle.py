@@ -49,7 +49,7 @@ NO_QUORUM = Cause(
 )
 OPERATORS_LEFT = Cause("operators have left", "StreamOperatorAbsent", STALL, is_obstacle=True)
 OPERATOR_GONE = Cause("a running stream's table has an operator that has left", "StreamOperatorAbsent")
-VOTE_UNCOVERED = Cause("operators were away when a vote began", "PhaseAtRisk")
+VOTE_UNCOVERED = Cause("operators are missing from a vote that has yet to end", "PhaseAtRisk")
 VOTE_STRANDED = Cause(
     "a vote has no quorum until its next daily attempt", "PhaseAtRisk", ABSENCE, is_obstacle=True
 )
@@ -133,7 +133,7 @@ def has_expired(work: Work, periods) -> bool:
 
 
 def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
-    verdict = Verdict()
+    verdict, possible = Verdict(), [work for work in works if not has_expired(work, periods)]
     for work in works:
         deadline = deadline_of(work, within_s, periods)
         if work.done_at == inf and deadline > end:
@@ -150,7 +150,8 @@ def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
     for time, what in unwanted:
         verdict.add_fault("unwanted", time, what)
     for period in periods:
-        if period.cause.is_obstacle and not _is_announced(period, works, within_s, firings, end):
+        held_up = works if period.cause is TABLE_TOO_OLD else possible
+        if period.cause.is_obstacle and not _is_announced(period, held_up, within_s, firings, end):
             verdict.add_fault("unannounced", period.start, period.cause.name)
     latest = {}
     for firing in firings:

@@ -13,7 +13,7 @@ from hourglass.workflow.schedules import Overlap
 from hourglass.workflow.series import tick_schedule_of
 from life.chain import now
 from life.launch import BLOCK_S, HOUR, MINUTE
-from life.oracle import NOTICE_S, RESUME_S, deadline_of
+from life.oracle import NOTICE_S, RESUME_S, TABLE_TOO_OLD, deadline_of
 
 WAKE_S = 2 * BLOCK_S
 """The time that nodes get to catch up after a skip. Alerts are not evaluated meanwhile."""
@@ -82,6 +82,10 @@ def _open_phases(state):
 def _is_busy(world) -> bool:
     time, is_awaiting_tick = world.chain.epoch + now(), False
     definition = world.service.first_phase
+    if world.service.project.workflow.awaited and any(
+        period.cause is TABLE_TOO_OLD and now() < period.end + RESUME_S + MINUTE for period in world.periods
+    ):
+        return True  # Rejected events are still in their backoff, also those that lead to no work.
     for index, phase, ticks in _open_phases(world.chain.state):
         if ticks is None:
             if index or (definition.timeout_s < 2 * HOUR and phase.started.attempt == 1):

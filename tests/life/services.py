@@ -279,7 +279,8 @@ class Governance(ConsumerService):
                 unable = gone | self._absent_at(began - epoch) | self._absent_at(max(began, ends) - epoch)
                 unable |= {operator.address for operator in self.world.operators if not operator.is_online}
                 if 3 * len(members - unable) <= 2 * len(members):
-                    yield oracle.VOTE_STRANDED
+                    is_ending = ends <= execution.phase(0).started.deadline
+                    yield oracle.VOTE_STRANDED if is_ending else oracle.VOTE_UNCOVERED
 
     def _absent_at(self, time):
         absences = self.world.absences.items()
