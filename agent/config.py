@@ -83,8 +83,8 @@ class AgentConfig(StrictModel):
     signer: RemoteSignerConfig | None = None
     """A remote signer (`hourglass signer serve`) that holds the keys and the journal instead of the agent."""
     journal_trusted_s: int = Field(default=60, ge=0)
-    """Maximum downtime after which the journal is still trusted, in seconds of chain time. After a longer downtime, the
-    journal may be an outdated copy. The agent then signs nothing new for attempts that started before the restart.
+    """Maximum downtime after which the journal is still trusted, in seconds. Both the chain and the machine measure the
+    downtime. After a longer one, the journal may be an outdated copy, so the agent refuses what it may have signed.
     """
     committed_to_judge: bool = False
     """Prepares the agent for slashing across rounds. Set this before running `hourglass evidence commit`, and never
@@ -216,8 +216,8 @@ class SignerConfig(StrictModel):
     system's temporary directory.
     """
     journal_trusted_s: int = Field(default=60, ge=0)
-    """Maximum downtime, in chain time, after which the journal is still trusted. After a longer gap the signer signs
-    nothing new for attempts that started before the restart.
+    """Maximum downtime after which the journal is still trusted, in seconds. Both the chain and the machine measure the
+    downtime. After a longer one, the signer refuses what it may have signed.
     """
     operator_sets: tuple[OperatorSetConfig, ...] = Field(min_length=1)
 

@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
+from agent.journal.local_time import LocalTime
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.workflow.identifiers import Attempt, ChainTime, Digest, ExecutionId, OperatorSetId, PhaseIndex
 from hourglass.workflow.series import MAX_TICKS
@@ -91,11 +92,13 @@ class SlotJournal(Protocol):
         """Durably record the observation unless the slot already has one, and return the slot's stored observation."""
         ...
 
-    def read_heartbeat_clock(self) -> int | None:
+    def read_heartbeat_clock(self) -> LocalTime | None:
         """Return the local clock's time at the last heartbeat, or None if unknown."""
         ...
 
-    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime, clock: int | None = None) -> None:
+    def record_heartbeat_time(
+        self, alive: ChainTime, watermark: ChainTime, clock: LocalTime | None = None
+    ) -> None:
         """Durably advance the heartbeat time and the watermark. Neither value ever decreases."""
         ...
 

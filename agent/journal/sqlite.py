@@ -42,6 +42,7 @@ from agent.journal.heartbeat_clock import (
     SELECT_HEARTBEAT_CLOCK,
     replace_heartbeat_clock,
 )
+from agent.journal.local_time import LocalTime
 from agent.journal.operator_sets import CREATE_OPERATOR_SETS, plan_set_watermarks
 from agent.journal.port import RETAINED_TICKS, Deferrals, DeferralScope, JournalEntry, PrunedAttempt
 from agent.journal.pruning import (
@@ -379,12 +380,14 @@ class Journal:
             )
             return observation
 
-    def read_heartbeat_clock(self) -> int | None:
+    def read_heartbeat_clock(self) -> LocalTime | None:
         """Return the local clock's time at the last heartbeat, or None if unknown."""
         row = self._fetch_first_row(SELECT_HEARTBEAT_CLOCK)
-        return None if row is None else int(row[0])
+        return None if row is None else LocalTime(*row)
 
-    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime, clock: int | None = None) -> None:
+    def record_heartbeat_time(
+        self, alive: ChainTime, watermark: ChainTime, clock: LocalTime | None = None
+    ) -> None:
         """Durably advance the heartbeat time and the watermark, and prune expired entries. Neither time decreases."""
         with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
             pruning_watermark, changes = plan_pruning(self._connection, alive)

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from agent.config import AgentConfig, SignerConfig
+from agent.journal.local_time import read_uptime
 from agent.journal.sqlite import Journal
 from agent.signer.client import RemoteSigner
 from agent.signer.key_lock import lock_keys
@@ -51,4 +52,4 @@ async def open_local_signer(
             journal.check_owner(keys.operator)
             chain_id = config.chain.chain_id if isinstance(config, AgentConfig) else config.chain_id
             with lock_keys(keys, chain_id, config.key_locks):
-                yield Signer(journal, keys, time.time)
+                yield Signer(journal, keys, time.time, read_uptime)

@@ -24,6 +24,7 @@ from typing import TypeVar
 import structlog
 
 from agent.journal.freshness import compute_startup_watermark
+from agent.journal.local_time import LocalTime
 from agent.journal.port import SlotJournal
 from agent.signer.deferrals import apply_deferrals, covered_until, scope_of
 from agent.signer.port import SigningHistory
@@ -98,6 +99,8 @@ class Signer:
     _keys: OperatorKeys
     clock: Callable[[], float] | None = None
     """Returns the local Unix time. Only simulations and tests may omit it."""
+    uptime: Callable[[], tuple[str, int]] = field(default=lambda: ("", 0), compare=False)
+    """See `read_uptime`. By default, only `clock` measures a downtime."""
     _restarted_at: int = field(default=0, init=False, compare=False)
     """The local time of the last freshness check. Every gap in the journal ended before it, however old the head was.
     It is not stored, so a wrong clock has no lasting effect.
@@ -167,8 +170,8 @@ class Signer:
         """
         self.journal.record_operator_sets({*self._keys.bls, *self._keys.ecdsa}, ChainTime(now + 1))
         clock, last_clock = self._read_clock(), self.journal.read_heartbeat_clock()
-        local_age_s = 0 if clock is None or last_clock is None else clock - last_clock
-        self._restarted_at = clock or 0
+        local_age_s = 0 if clock is None or last_clock is None else clock.seconds_since(last_clock)
+        self._restarted_at = 0 if clock is None else clock.unix
         watermark = compute_startup_watermark(self.journal.last_heartbeat, now, trusted_s, local_age_s)
         self._restart_raised_watermark = watermark is not None
         self.journal.record_heartbeat_time(now, watermark or ChainTime(0), clock)
@@ -178,8 +181,8 @@ class Signer:
         """Record a journal heartbeat at chain time `now`. Raises SignerError(JOURNAL_UNAVAILABLE)."""
         self.journal.record_heartbeat_time(now, ChainTime(0), self._read_clock())
 
-    def _read_clock(self) -> int | None:
-        return None if self.clock is None else int(self.clock())
+    def _read_clock(self) -> LocalTime | None:
+        return None if self.clock is None else LocalTime(int(self.clock()), *self.uptime())
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Sign and journal an observation, or return the slot's earlier observation. Raises SignerError."""

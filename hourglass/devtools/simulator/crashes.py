@@ -11,6 +11,7 @@ from contextlib import AbstractContextManager, aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
 
+from agent.journal.local_time import LocalTime
 from agent.journal.port import Deferrals, DeferralScope, JournalEntry
 from hourglass.bus.permissions import Access
 from hourglass.bus.port import Listeners, MetadataProvider, StreamSpec, SubjectFilter
@@ -274,11 +275,13 @@ class CrashableJournal:
         self._require_alive()
         self.disk.journal.record_operator_sets(operator_sets, since)
 
-    def read_heartbeat_clock(self) -> int | None:
+    def read_heartbeat_clock(self) -> LocalTime | None:
         """Return the local clock's time at the last heartbeat, or None if unknown."""
         return self.disk.journal.read_heartbeat_clock()
 
-    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime, clock: int | None = None) -> None:
+    def record_heartbeat_time(
+        self, alive: ChainTime, watermark: ChainTime, clock: LocalTime | None = None
+    ) -> None:
         """Record the heartbeat time and watermark, with crash points before and after the write."""
         self._before_write()
         self.disk.journal.record_heartbeat_time(alive, watermark, clock)

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 
+from agent.journal.local_time import LocalTime
 from agent.journal.operator_sets import plan_set_watermarks
 from agent.journal.port import RETAINED_TICKS, Deferrals, DeferralScope, JournalEntry, PrunedAttempt
 from hourglass.certificate.slots import ObservationSlot, Slot
@@ -23,7 +24,7 @@ class MemoryJournal:
     _latest_ticks: dict[PrunedAttempt, Tick] = field(default_factory=dict)
     set_watermarks: dict[OperatorSetId, ChainTime] = field(default_factory=dict)
     _deferrals: dict[DeferralScope, ChainTime] = field(default_factory=dict)
-    _heartbeat_clock: int | None = None
+    _heartbeat_clock: LocalTime | None = None
 
     def copy(self) -> "MemoryJournal":
         """Return an independent snapshot of the journal, to simulate a backup."""
@@ -87,11 +88,13 @@ class MemoryJournal:
             self._attestations.pop(old, None)
             self._observations.pop(old, None)
 
-    def read_heartbeat_clock(self) -> int | None:
+    def read_heartbeat_clock(self) -> LocalTime | None:
         """Return the local clock's time at the last heartbeat, or None if unknown."""
         return self._heartbeat_clock
 
-    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime, clock: int | None = None) -> None:
+    def record_heartbeat_time(
+        self, alive: ChainTime, watermark: ChainTime, clock: LocalTime | None = None
+    ) -> None:
         """Record the heartbeat time and the watermark, the time before which the journal may be incomplete. Neither
         value ever decreases.
         """

@@ -19,6 +19,7 @@ from agent.checks import ChainSnapshot, Rejection
 from agent.condition import ConditionMet, evaluate_condition
 from agent.event_search import SearchCache
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
+from agent.journal.local_time import read_uptime
 from agent.journal.port import SlotJournal
 from agent.journal.pruning import DAY_S, plan_pruning
 from agent.journal.sqlite import Journal
@@ -347,6 +348,34 @@ def test_the_local_clock_shows_a_journals_age_while_the_head_stands_still(tmp_pa
     assert not is_outdated(DUE + 910, DUE + 910)
 
 
+@pytest.mark.parametrize(
+    ("clock_s", "uptime", "head_s", "is_outdated"),
+    [
+        pytest.param(3_660, ("first", 560), 60, False, id="clock set forward"),
+        pytest.param(10, ("first", 561), 10, True, id="clock set back"),
+        pytest.param(10, ("first", 510), 61, True, id="paused machine"),
+        pytest.param(61, ("first", 499), 10, True, id="earlier uptime"),
+        pytest.param(61, ("second", 510), 10, True, id="slow reboot"),
+        pytest.param(60, ("second", 9_000), 10, False, id="quick move"),
+    ],
+)
+def test_uptime_measures_a_downtime_only_within_one_boot(
+    tmp_path: Path, clock_s: int, uptime: tuple[str, int], head_s: int, is_outdated: bool
+) -> None:
+    with Journal.open(tmp_path / "journal") as journal:
+        Signer(journal, KEYS, lambda: START, lambda: ("first", 500)).record_heartbeat(START)
+    with Journal.open(tmp_path / "journal") as journal:
+        signer = Signer(journal, KEYS, lambda: START + clock_s, lambda: uptime)
+        assert signer.check_freshness(START + head_s, 60) == is_outdated
+
+
+def test_the_wall_clock_measures_a_downtime_if_the_boot_id_is_hidden(tmp_path: Path) -> None:
+    journal = MemoryJournal()
+    with patch("agent.journal.local_time.BOOT_ID", tmp_path / "missing"):
+        Signer(journal, KEYS, lambda: START, read_uptime).record_heartbeat(START)
+        assert Signer(journal, KEYS, lambda: START + 61, read_uptime).check_freshness(START, 60)
+
+
 def test_a_backup_relies_on_a_deferral_that_an_export_must_therefore_keep() -> None:
     signer, moved = restart(START - 1), MemoryJournal()
     signer.defer(HOLD)
@@ -381,6 +410,20 @@ def test_after_a_downtime_an_alarm_is_signed_only_if_its_action_is(after_s: int)
     signer, alarm = restart(DUE, restart(START - 1).journal, DUE + 10), DUE + after_s
     acts = request_action(signer, DUE + 130, alarm, speculative=False) is None
     assert signs_tick(signer, alarm) == acts == (after_s > 71)
+
+
+@pytest.mark.parametrize(
+    ("gap_at", "after_s", "expected"),
+    [(START - 1, 1, None), (START + 600, 61, Reason.BELOW_WATERMARK), (START + 600, 62, None)],
+)
+def test_a_short_restart_costs_an_action_its_first_attempt_only_after_a_gap_in_the_same_execution(
+    gap_at: int, after_s: int, expected: Reason | None
+) -> None:
+    running = Signer(restart(gap_at).journal, KEYS, lambda: DUE - 10)
+    running.record_heartbeat(DUE - 10)
+    signer = restart(DUE, running.journal)
+    assert signs_tick(signer, DUE + after_s)
+    assert request_action(signer, DUE + 90, DUE + after_s, speculative=False) is expected
 
 
 def test_the_clock_blocks_no_tick_after_a_short_restart_of_a_new_stream_or_without_alarms() -> None:
