@@ -12,7 +12,7 @@ from agent.signer.signer import OperatorKeys
 from aggregator import node as aggregator_node
 from hourglass import Context, Workflow
 from hourglass.certificate.table_rule import TableFacts
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.errors import RevertedError
@@ -27,6 +27,7 @@ from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_accou
 from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.node_files import new_account, operator_keys
+from hourglass.workflow.identifiers import OperatorSetId
 
 
 async def change_operators(run: Run, *, removed: int, stopped: int) -> None:
@@ -256,3 +257,48 @@ def test_a_lost_race_pauses_only_that_schedules_renewals(monkeypatch: pytest.Mon
     ((job, item),) = tried
     other = replace(item, stream=item.stream._replace(starter=new_account().address))
     assert job.earliest_start_time(other) < 110 < job.earliest_start_time(item)
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"until": True}, ["renewed", "NoNewerTable"] * 2),
+        ({"keep": "latest"}, ["NotWatching"] * 4),
+        ({"updates": 100}, ["NotWatching"] * 4),
+    ],
+)
+def test_a_schedule_renews_only_a_watcher_and_once_for_each_sets_table(
+    options: dict[str, object], expected: list[str]
+) -> None:
+    workflow, other_set, outcomes = Workflow("keeper"), OperatorSetId(SET.avs, 2), []
+
+    @workflow.continuous(**QUORUM, interval="12s", timeout="1h", until=True)
+    async def scan(ctx: Context) -> int:
+        return 0
+
+    @workflow.continuous(**QUORUM | {"operator_set": 2}, interval="12s", timeout="1h", **options)
+    async def other(ctx: Context) -> int:
+        return 0
+
+    async def script(run: Run) -> None:
+        ledger, admin, contract = run.network.ledger, run.network.admin, load_contract("TimedSchedule")
+        (schedule,), (table,) = ledger.latest_block.state.schedules, ledger.latest_block.state.tables[SET]
+        ledger.publish_table(other_set, table.operators)
+        ledger.send(RegisterWorkflow(workflow.compile()), admin)
+        ledger.send(CallContract(schedule, contract.encode_call("startNow")), admin)
+        ledger.mine(12)
+        for operator_set in (SET, other_set):
+            ledger.publish_table(operator_set, table.operators)
+            for _ in range(2):
+                call = CallContract(schedule, contract.encode_call("renew", run.executions[-1].execution_id))
+                try:
+                    ledger.simulate(call, admin.address, ledger.latest_block)
+                except RevertedError as error:
+                    outcomes.append(error.error_name)
+                else:
+                    outcomes.append("renewed")
+                    ledger.send(call, admin)
+                    ledger.mine(12)
+
+    simulate(keeper(list, is_scheduled=True), 0, script)
+    assert outcomes == expected

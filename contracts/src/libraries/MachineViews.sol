@@ -13,9 +13,16 @@ library MachineViews {
     uint256 private constant STATUS_WORD = 6;
     uint256 private constant TABLE_WORD = 11;
     /// @dev Positions of the fields of `ExecutionView`.
+    uint256 private constant WORKFLOW_WORD = 3;
     uint256 private constant EXECUTION_STATUS_WORD = 5;
     uint256 private constant PHASE_COUNT_WORD = 8;
     uint256 private constant RESOLVED_WORD = 9;
+    /// @dev The position of an array's first element, and that of `metadata` within a `PhaseDefinition`.
+    uint256 private constant ELEMENTS_WORD = 2;
+    uint256 private constant METADATA_FIELD = 6;
+    /// @dev Positions in a CONTINUOUS phase's metadata, whose length is word 0. Registration checks the encoding.
+    uint256 private constant UPDATES_WORD = 2;
+    uint256 private constant REDUCER_WORD = 5;
 
     /// @notice Returns the number of a workflow's phases.
     function phaseCount(IWorkflowStateMachine machine, bytes32 workflowId) internal view returns (uint32) {
@@ -45,6 +52,28 @@ library MachineViews {
             Types.PhaseStatus(_word(phase, STATUS_WORD)),
             _word(phase, TABLE_WORD)
         );
+    }
+
+    /// @notice Returns the encoded phase definitions of an execution's workflow.
+    function definitionsOf(IWorkflowStateMachine machine, bytes32 executionId) internal view returns (bytes memory) {
+        uint256 workflowId = _word(_read(machine, abi.encodeCall(machine.getExecution, (executionId))), WORKFLOW_WORD);
+        return _read(machine, abi.encodeCall(machine.getWorkflowPhases, (bytes32(workflowId))));
+    }
+
+    /// @notice Returns true if a CONTINUOUS phase is a stream that has `until` and updates no feed.
+    /// @param definitions The result of `definitionsOf`.
+    function endsAtAlarm(bytes memory definitions, uint256 index) internal pure returns (bool) {
+        unchecked {
+            uint256 phase = ELEMENTS_WORD + (_word(definitions, ELEMENTS_WORD + index) >> 5);
+            uint256 metadata = phase + (_word(definitions, phase + METADATA_FIELD) >> 5);
+            uint256 words = _word(definitions, metadata) >> 5;
+            if (words < REDUCER_WORD || _word(definitions, metadata + UPDATES_WORD) != 1) return false;
+            bytes32 name = bytes32(_word(definitions, metadata + REDUCER_WORD));
+            if (bytes24(name) == "keep=latest until=alarm,") return true;
+            // After the longer prefix, the marker spans two words.
+            return words > REDUCER_WORD && name == "keep=latest sign=definition unti"
+                && bytes8(bytes32(_word(definitions, metadata + REDUCER_WORD + 1))) == "l=alarm,";
+        }
     }
 
     function _read(IWorkflowStateMachine machine, bytes memory data) private view returns (bytes memory) {

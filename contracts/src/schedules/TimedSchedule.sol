@@ -43,8 +43,8 @@ contract TimedSchedule is ScheduleAccount {
     error NotDue(uint256 next);
     /// @notice Only the owner and the state machine's listed aggregators may renew a stream.
     error RenewalNotAllowed(address caller);
-    /// @notice A schedule renews only its latest execution, while every phase that has started is an open CONTINUOUS
-    /// phase. The schedule must not have ended. Wait for the execution to end, or have the owner cancel it.
+    /// @notice A schedule renews only its latest execution, while every phase that has started is an open stream with
+    /// `until`. The schedule must not have ended. Wait for the execution to end, or have the owner cancel it.
     error NotWatching(bytes32 executionId);
     /// @notice The stream has already had an execution under the latest table of each of its operator sets. Wait for a
     /// newer table.
@@ -97,21 +97,22 @@ contract TimedSchedule is ScheduleAccount {
 
     /// @notice Cancels the latest execution while it is only watching, starts another under a newer operator table, and
     /// reimburses the caller's gas. An execution keeps its table, which can lose its quorum or be disabled. The chain
-    /// cannot see a lost quorum, so the schedule does not ask for a reason. It allows one renewal for each new table.
+    /// cannot see a lost quorum, so the schedule does not ask for a reason. It allows one renewal for each new table
+    /// of each watching operator set, and one for each version that changes the watching phases.
     /// Requirements: the caller is the owner or a listed aggregator (RenewalNotAllowed); the schedule is not paused
-    /// (Paused); the execution is the latest, has no result, and has started only CONTINUOUS phases, as has the new one
-    /// (NotWatching); the new execution has a newer table (NoNewerTable); the deposit and daily limit cover the cost
+    /// (Paused); the execution is the latest, has no result, and has started only streams with `until`, as has the new
+    /// one (NotWatching); the new execution has other tables (NoNewerTable); the deposit and daily limit cover the cost
     /// (DepositTooSmall, DailyLimitReached).
     function renew(bytes32 original) external nonReentrant returns (bytes32 executionId) {
         uint256 gasAtEntry = gasleft();
         if (!_isOwnerOrListed(msg.sender)) revert RenewalNotAllowed(msg.sender);
         if (spending.isPaused) revert Paused();
         if (original != lastExecution || limits.runs == 0 || nextAt == NEVER) revert NotWatching(original);
-        uint256 replacedTable = _requireWatching(original);
+        uint256 replacedTables = _requireWatching(original);
         machine.cancelExecution(original);
         uint256 fee;
         (executionId, fee) = _startExecution(terms());
-        if (_requireWatching(executionId) <= replacedTable) revert NoNewerTable();
+        if (_requireWatching(executionId) == replacedTables) revert NoNewerTable();
         emit Started(block.timestamp, executionId, msg.sender, _settle(fee, gasAtEntry, msg.data[:36]));
     }
 
@@ -156,17 +157,18 @@ contract TimedSchedule is ScheduleAccount {
         if (config.overlap != Overlap.START) lastExecution = executionId;
     }
 
-    /// @dev Reverts if a new execution could repeat an effect of this one. Returns the timestamp of its newest table.
-    function _requireWatching(bytes32 executionId) private view returns (uint256 newest) {
+    /// @dev Reverts unless the execution only waits for an alarm. Returns the sum of its tables' timestamps, which only
+    /// grow. Their maximum would hide a second set's table, which arrives later with the same timestamp.
+    function _requireWatching(bytes32 executionId) private view returns (uint256 tables) {
+        bytes memory definitions = MachineViews.definitionsOf(machine, executionId);
         (, uint256 phaseCount,) = MachineViews.executionSummary(machine, executionId);
         for (uint32 i = 0; i < phaseCount; ++i) {
             (Types.PhaseType phaseType, Types.PhaseStatus status, uint256 table) =
                 MachineViews.phaseSummary(machine, executionId, i);
             if (status == Types.PhaseStatus.PENDING) continue;
-            if (phaseType != Types.PhaseType.CONTINUOUS || status != Types.PhaseStatus.ACTIVE) {
-                revert NotWatching(executionId);
-            }
-            if (table > newest) newest = table;
+            bool isTicking = phaseType == Types.PhaseType.CONTINUOUS && status == Types.PhaseStatus.ACTIVE;
+            if (!isTicking || !MachineViews.endsAtAlarm(definitions, i)) revert NotWatching(executionId);
+            tables += table;
         }
     }
 

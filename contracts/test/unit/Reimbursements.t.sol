@@ -178,7 +178,7 @@ contract ScheduleReimbursementsTest is Scheduling, Inflating {
     function test_TimedSchedule_renew_paysForNothingAdded() external {
         Types.PhaseDefinition[] memory phases = two();
         phases[0] = by(continuous("due", 1, 1), 1);
-        phases[0].metadata = abi.encode(1, 1, bytes("keep=latest median"));
+        phases[0].metadata = abi.encode(1, 1, bytes("keep=latest until=alarm,60 median"));
         registered(phases);
         TimedSchedule.Terms memory terms = everyHour();
         terms.overlap = ScheduleAccount.Overlap.SKIP;

@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
+import {
+    IWorkflowStateMachineErrors as Errors,
+    IWorkflowStateMachineTypes as Types
+} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {ScheduleAccount} from "../../src/schedules/ScheduleAccount.sol";
 import {TimedSchedule} from "../../src/schedules/TimedSchedule.sol";
 import {Scheduling} from "../support/Scheduling.sol";
@@ -9,21 +12,35 @@ import {Scheduling} from "../support/Scheduling.sol";
 /// @notice A timed schedule moves an execution that is only watching to each new table once, within its limits.
 contract ScheduleRenewalsTest is Scheduling {
     uint32 private constant WATCHING_SET = 1;
+    uint32 private constant OTHER_SET = 2;
+    bytes private constant WATCHER = "keep=latest until=alarm,60 median";
 
     TimedSchedule private schedule;
     bytes32 private original;
 
     function setUp() public {
         setUpSchedules();
-        Types.PhaseDefinition[] memory phases = two();
-        phases[0] = by(continuous("due", 1, 1), WATCHING_SET);
-        phases[0].metadata = abi.encode(1, 1, bytes("keep=latest median"));
-        registered(phases);
+        registered(_startingWith(abi.encode(1, 1, WATCHER)));
         TimedSchedule.Terms memory terms = everyHour();
         terms.overlap = ScheduleAccount.Overlap.SKIP;
         schedule = TimedSchedule(payable(schedules.create{value: 1 ether}(terms, limited(1 ether))));
         original = schedule.startNow();
         _publish(1);
+    }
+
+    function _startingWith(bytes memory metadata) private pure returns (Types.PhaseDefinition[] memory phases) {
+        phases = two();
+        phases[0] = by(continuous("due", 1, 1), WATCHING_SET);
+        phases[0].metadata = metadata;
+    }
+
+    function _startWithSecondStream(bytes memory reducer) private returns (bytes32) {
+        Types.PhaseDefinition[] memory phases = _startingWith(abi.encode(1, 1, WATCHER));
+        phases[1] = by(continuous("other", 1, 1), OTHER_SET);
+        phases[1].metadata = abi.encode(1, 1, reducer);
+        scripted.setTableOf(AVS, OTHER_SET, uint32(START) + 1, 0, STAKE);
+        registered(phases);
+        return schedule.startNow();
     }
 
     function _publish(uint32 second) private {
@@ -55,6 +72,61 @@ contract ScheduleRenewalsTest is Scheduling {
         _expectRevert(replacement, TimedSchedule.NoNewerTable.selector);
         _publish(2);
         _renew(replacement);
+    }
+
+    function test_eachOperatorSetsTableCountsSeparately() external {
+        bytes32 executionId = _startWithSecondStream(WATCHER);
+        _publish(2);
+        executionId = _renew(executionId);
+        _expectRevert(executionId, TimedSchedule.NoNewerTable.selector);
+        scripted.setTableOf(AVS, OTHER_SET, uint32(START) + 2, 0, STAKE);
+        executionId = _renew(executionId);
+        vm.assertEq(machine.getPhase(executionId, 1).referenceTimestamp, START + 2, "table");
+        _expectRevert(executionId, TimedSchedule.NoNewerTable.selector);
+    }
+
+    function test_theOriginalKeepsRunningIfItsSuccessorCannotStart() external {
+        bytes32 executionId = _startWithSecondStream(WATCHER);
+        _publish(2);
+        scripted.setTableOf(AVS, OTHER_SET, uint32(START) + 2, 0, 0);
+        _expectRevert(executionId, Errors.RequiredStakeNotMet.selector);
+        assertExecution(executionId, Types.ExecutionStatus.RUNNING);
+    }
+
+    function test_aVersionWithFewerStreamsTakesOverOnce() external {
+        bytes32 executionId = _startWithSecondStream(WATCHER);
+        registered(_startingWith(abi.encode(1, 1, WATCHER)));
+        _publish(2);
+        _expectRevert(_renew(executionId), TimedSchedule.NoNewerTable.selector);
+    }
+
+    function test_aWatcherThatSignsItsDefinitionIsRenewed() external {
+        bytes32 executionId = _startWithSecondStream("keep=latest sign=definition until=alarm,60 median");
+        _publish(2);
+        _renew(executionId);
+    }
+
+    function test_aWatcherBesideAnOrdinaryStreamIsNotCancelled() external {
+        bytes32 executionId = _startWithSecondStream("keep=latest median");
+        _publish(2);
+        _expectRevert(executionId, TimedSchedule.NotWatching.selector);
+    }
+
+    function test_aSeriesOrAnOrdinaryStreamIsNotCancelled() external {
+        bytes[5] memory plans = [
+            abi.encode(1, 1),
+            abi.encode(1, 2, WATCHER),
+            abi.encode(1, 1, "keep=latest median"),
+            abi.encode(1, 1, "keep=latest my until=alarm,60 median"),
+            abi.encode(1, 1, "keep=latest sign=definition untimed")
+        ];
+        for (uint32 i = 0; i < plans.length; ++i) {
+            registered(_startingWith(plans[i]));
+            bytes32 executionId = schedule.startNow();
+            registered(_startingWith(abi.encode(1, 1, WATCHER)));
+            _publish(2 + i);
+            _expectRevert(executionId, TimedSchedule.NotWatching.selector);
+        }
     }
 
     function test_aThirdPartyCannotRenew() external {

@@ -38,6 +38,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.occurrences import next_occurrence_after
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.schedules import UNLIMITED_RUNS, Overlap
+from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, encode_event_payload
 
 REIMBURSED_GAS = 205_000
@@ -189,24 +190,25 @@ class ScheduleCall:
             raise revert_error("Paused")
         if original != record.last_execution or not record.limits.runs or record.kind.next_at is None:
             raise revert_error("NotWatching", original)
-        replaced_table = self._require_watching(original)
+        replaced_tables = self._require_watching(original)
         self.perform(self.address, CancelExecution(original))
         execution_id, fee = self._start_execution(record.kind.schedule.payload)
-        if self._require_watching(execution_id) <= replaced_table:
+        if self._require_watching(execution_id) == replaced_tables:
             raise revert_error("NoNewerTable")
         self._log_started(self.progress.now, execution_id, self._settle(fee))
 
     def _require_watching(self, execution_id: ExecutionId) -> int:
-        """Revert unless every started phase is an open CONTINUOUS phase. Return the newest table's timestamp."""
+        """Revert unless every started phase is an open stream with `until`. Return the sum of table timestamps."""
         execution = self.progress.execution(execution_id)
         definitions = self.progress.state.workflows[execution.workflow_id].definition.phases
-        if overdue_phases(execution, self.progress.now) or any(
-            (definitions[index].phase_type, phase.status) != (PhaseType.CONTINUOUS, PhaseStatus.ACTIVE)
+        ends_at_alarm = [plan and not plan.deliver_when for plan in map(alarm_plan_of, definitions)]
+        if overdue_phases(execution, self.progress.now) or not all(
+            ends_at_alarm[index] and phase.status is PhaseStatus.ACTIVE
             for index, phase in execution.phases.items()
             if phase.status is not PhaseStatus.PENDING
         ):
             raise revert_error("NotWatching", execution_id)
-        return max(phase.started.reference_timestamp for phase in execution.phases.values() if phase.started)
+        return sum(phase.started.reference_timestamp for phase in execution.phases.values() if phase.started)
 
     def _is_running_after_timeouts(self, execution_id: ExecutionId) -> bool:
         """Mark the execution's overdue phases as timed out. Return True if the execution is still running."""
