@@ -177,7 +177,7 @@ async def test_page_and_event_source_outlast_aggregators(
 ) -> None:
     monkeypatch.chdir(project)  # Registering proposes the definition to the current project's policy.
     spec, ports = str(project / "markets.py"), (await free_port(), await free_port())
-    edit(Path(spec), {'my_price(ctx, market.replace("/", "-"))': "asyncio.sleep(0, Decimal(7))"})
+    edit(Path(spec), {'my_price(ctx, market.replace("/", "-"), wait_s=0.6)': "asyncio.sleep(0, Decimal(7))"})
     operators = tuple(OperatorPlan(f"operator-{number}", 100, (spec,)) for number in range(3))
     plan = NetworkPlan(operators, aggregators=2, streams_ports=ports)
     async with start_local(plan, prepare=LocalProject(project, print).prepare) as network:

@@ -22,7 +22,8 @@ sequence, so delays add up.
 
 async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the NATS server accepts this node's connection, responds quickly, and has the required streams."""
-    server_status = await inspect_server(resources.bus.get_or_raise_cause(), STREAM_NAMES)
+    bus = resources.bus.get_or_raise_cause()
+    server_status = await inspect_server(bus, STREAM_NAMES)
     message = f"The server responds in {server_status.latency_s * 1_000:.1f} ms."
     if server_status.full:
         yield stops(f"{' and '.join(server_status.full)} cannot store new messages.", Reason.BUS_FULL)
@@ -60,7 +61,7 @@ async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResul
         yield warns(displaced, advice=advice)
     else:
         yield passes(message)
-    if outdated := describe_outdated(resources.bus.get().client.connected_server_version):
+    if outdated := describe_outdated(bus.client.connected_server_version):
         yield warns(outdated, advice=UPGRADE_ADVICE)
 
 

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
+from math import ceil
 from pathlib import Path
 from typing import Any
 
@@ -12,10 +13,12 @@ from consumer_contracts import deploy
 from faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from transported_tables import WHICH, Member, Transported, keys, operator
 
+from hourglass.chain.block_time import MIN_BLOCK_S
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.history_probes import pinned_read_age_s
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.context import Context
 from hourglass.cli.doctor.destination_chains import check_destination_chains
@@ -30,6 +33,7 @@ from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings
 from hourglass.workflow.events import WorkflowRegistered
 from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.tick_depth import SUGGESTED_DEPTH
 
 pytestmark = pytest.mark.processes
 
@@ -161,6 +165,9 @@ async def test_doctor_judges_the_table_on_the_destination_chain(chains: TwoChain
     async def found() -> list[tuple[CheckStatus, Reason | None]]:
         return [(result.verdict, result.reason) for result in await chains.problems(node)]
 
+    # A copied chain lacks the state of its earlier blocks, so give it the history that handlers read.
+    age_s = await pinned_read_age_s(chains.home, SUGGESTED_DEPTH + 1)
+    await chains.destination.anvil.request("anvil_mine", ceil(age_s / MIN_BLOCK_S) + 1)
     assert await found() == []
     await chains.destination.anvil.increase_time(STALENESS_S - 600)
     assert await found() == [(CheckStatus.WARNS, Reason.TABLE_STALE)]

@@ -162,6 +162,7 @@ async def test_an_endpoint_without_the_state_of_old_blocks_is_named_and_not_the_
 ) -> None:
     await world.set_members([member(0)])
     await world.transport()
+    await world.set_members([member(0, 7)])  # An unchanged set would be rebuilt from the latest state.
     contracts = {"key_registrar": str(world.core), "cross_chain_registry": str(world.core)}
     async with (
         faulty_endpoint(world.anvil.rpc_url) as core,
@@ -172,6 +173,7 @@ async def test_an_endpoint_without_the_state_of_old_blocks_is_named_and_not_the_
             await chain.operator_table(SET, await world.newest(chain))
     assert refused.value.reason is Reason.TABLE_UNAVAILABLE
     assert core.url in refused.value.detail
+    assert world.anvil.rpc_url not in refused.value.detail
 
 
 async def test_contracts_of_an_unknown_chain_have_to_be_named(world: Transported) -> None:
