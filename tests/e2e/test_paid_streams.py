@@ -185,6 +185,10 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
         with pytest.raises(ConfigError, match="may settle the last ticks"):
             await service.run("fees", "refund", execution)
 
+        # The second aggregator could still correct the last period between reading the ticks and claiming them.
+        await network.aggregators[1].process.kill()
+        await network.aggregators[0].process.kill()
+        await network.anvil.mine()
         rows = {row["operator"]: row for row in await service.run("fees", "ticks", execution)}
         *present, absent = (str(node.account.address) for node in network.agents)
         assert (rows[absent]["signed"], rows[absent]["missed"]) == (0, ticks)
@@ -198,8 +202,6 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
             earned += credit
 
         # An aggregator that starts after the end still finds the bill and closes it.
-        await network.aggregators[1].process.kill()
-        await network.aggregators[0].process.kill()
         await network.anvil.increase_time(RATE.window_s)
         await network.aggregators[0].process.start({"HOURGLASS_PACE__TURN_S": "1"})
         await service.until_refunded(execution)
