@@ -15,6 +15,7 @@ from nats.aio.client import ServerVersion
 from unit.chain.test_table_copies import aggregator
 from waiting import on_virtual_time
 
+from agent.call_chains import CallChains
 from agent.chain_reads import ChainReads
 from agent.host.chain_budget import open_budgeted_rpc
 from agent.other_chains import OtherChain
@@ -123,6 +124,32 @@ async def test_a_handler_reads_pruned_state_only_from_an_equally_trusted_archive
         except ChainReadError as error:
             outcome = error.reason
     assert outcome == expected
+
+
+@pytest.mark.parametrize("has_archive", [False, True])
+@pytest.mark.parametrize(
+    ("age_s", "is_latest", "is_pruned"),
+    [(27, True, False), (15, False, False), (27, False, True), (39, False, True)],
+    ids=["observation", "one confirmation", "two confirmations", "depth of three"],
+)
+@on_virtual_time
+async def test_a_handler_needs_an_archive_of_base_only_for_old_state(
+    age_s: int, is_latest: bool, is_pruned: bool, has_archive: bool
+) -> None:
+    config = settings(BASE, fallback_rpc_urls=[BASE_ARCHIVE.url] * has_archive)
+    async with AsyncExitStack() as stack:
+        base = client(await open_budgeted_rpc(config, 100, stack))
+        at = ReadBlock(HEAD, (await base.head()).timestamp - age_s)
+        source = ChainReads(ReadPoint(client(FULL), at, is_latest=is_latest), loop_time() + 60)
+        reader = await CallChains(1, source, {8453: OtherChain(base)}, at.time).open(8453)
+        assert reader.time == at.time + age_s * is_latest
+        assert not await reader.events(ACCOUNT, "Paused()", within="1h")
+        if is_pruned and not has_archive:
+            with pytest.raises(ChainReadError) as raised:
+                await reader.balance(ACCOUNT)
+            assert raised.value.reason is Reason.STATE_UNAVAILABLE
+        else:
+            assert await reader.balance(ACCOUNT) == BALANCE
 
 
 @dataclass
