@@ -23,6 +23,7 @@ from aggregator.signals import Signal
 from aggregator.sources.phases import PhaseSource
 from aggregator.streams import Streams
 from aggregator.table_outlook import TableOutlook
+from aggregator.ticking_streams import TickingStreams
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.slots import ContractKind
@@ -55,6 +56,7 @@ class NodeCore:
     phases: PhaseWork
     speculation: SpeculativeExecutor
     streams: Streams
+    ticking: TickingStreams
     outlook: TableOutlook
     """The forecast behind the table alerts. Add to its `sources` what the extension needs of operator tables."""
     missed_events: Signal[[]]

@@ -46,6 +46,7 @@ from aggregator.streams import SequenceNumberReader, Streams
 from aggregator.table_needs import list_running_needs
 from aggregator.table_outlook import TableOutlook
 from aggregator.table_routes import TableRoutes
+from aggregator.ticking_streams import TickingStreams
 from aggregator.tracing import AggregatorSpans
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
@@ -250,6 +251,7 @@ def _build_node(
         phases=phases,
         speculation=speculation,
         streams=streams,
+        ticking=TickingStreams(phases.drivers),
         outlook=outlook,
         missed_events=missed_events,
         stopping=stopping,

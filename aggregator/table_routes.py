@@ -18,6 +18,7 @@ from hourglass.chain.state_reader import MAX_TABLES, TableId
 from hourglass.chain.tables.copies import encode_copy
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
+from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
 MISS_INTERVAL_S, MISS_BURST = 60.0, 10
@@ -38,7 +39,9 @@ class TableRoutes:
     _lookup: asyncio.Lock = field(default_factory=asyncio.Lock)
     _addresses: dict[str, Address] = field(default_factory=dict)
     _latest: BoundedCache[OperatorSetId, int] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
-    _misses_expire_at: float = float("-inf")
+    _misses: TokenBucket = field(
+        default_factory=lambda: TokenBucket(1 / MISS_INTERVAL_S, MISS_BURST, loop_time)
+    )
     _waiting: int = 0
 
     def handler(
@@ -81,16 +84,15 @@ class TableRoutes:
                 if not await self._is_latest(operator_set, timestamp):
                     return None
                 table = await self.chain.operator_table(operator_set, timestamp)
-                self._misses_expire_at -= MISS_INTERVAL_S
+                self._misses.refund(1)
                 return table
         finally:
             self._waiting -= 1
 
     def _reserve_miss(self) -> None:
-        now = loop_time()
-        if self._misses_expire_at > now + (MISS_BURST - 1) * MISS_INTERVAL_S:
+        if self._misses.time_until(1 / MISS_BURST) > 0:
             raise web.HTTPTooManyRequests(text="Too many lookups have found no table: retry in a minute.")
-        self._misses_expire_at = max(now, self._misses_expire_at) + MISS_INTERVAL_S
+        self._misses.spend(1)
 
     async def _is_latest(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> bool:
         if await self._address("avs") != operator_set.avs or not any(

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from hourglass.records.stream_health import absent_operators
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import MAX_NAMES
 from hourglass.workflow.identifiers import Address
@@ -38,7 +39,7 @@ def missing_operators(verdict: Verdict) -> frozenset[Address]:
     if not verdict.attempt.is_open or verdict.is_aggregators_fault:
         return frozenset()
     if verdict.stream is not None:
-        return frozenset(Address.parse(absent["operator"]) for absent in verdict.stream["absent"])
+        return absent_operators(verdict.stream)
     # A series reports its misses by tick, and its last tick may have only just opened.
     return frozenset(
         miss.operator

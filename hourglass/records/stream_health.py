@@ -10,6 +10,7 @@ from typing_extensions import TypedDict
 
 from hourglass.reasons import Reason
 from hourglass.workflow.alarms import FIRST_BACKOFF_S
+from hourglass.workflow.identifiers import Address
 
 StreamState = Literal["starting", "running", "stalled", "not_started"]
 STOPPED_REASONS = {"stalled": Reason.STREAM_STALLED, "not_started": Reason.STREAM_NOT_STARTED}
@@ -94,6 +95,11 @@ class StreamFinding(NamedTuple):
     def text(self) -> str:
         """The summary, followed by the first details."""
         return " ".join((self.summary, *self.details[:MAX_NAMES]))
+
+
+def absent_operators(health: StreamHealth) -> frozenset[Address]:
+    """Return the addresses of the operators that are absent from a stream."""
+    return frozenset(Address.parse(entry["operator"]) for entry in health["absent"])
 
 
 def freshest_health(snapshots: Iterable[Mapping[str, Any]]) -> StreamHealth | None:

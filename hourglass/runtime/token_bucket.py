@@ -18,6 +18,10 @@ class TokenBucket:
         """Take tokens, even if there are too few."""
         self._full_at = max(self._full_at, self.clock()) + tokens / self.rate
 
+    def refund(self, tokens: float) -> None:
+        """Return tokens that were spent in advance."""
+        self._full_at -= tokens / self.rate
+
     @property
     def debt_s(self) -> float:
         """The time until the balance is no longer negative."""

@@ -6,7 +6,6 @@ from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.console.pages import ConsolePage
 from aggregator.extension import Extension, Job, NodeCore
-from aggregator.ticking_streams import TickingStreams
 from hourglass.chain.calls import Call
 from hourglass.chain.past_events import EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
@@ -94,11 +93,11 @@ def _build_renewal_job(core: NodeCore, renewals: RenewalAccounts, starts: StartW
 
 
 def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
-    send, ticking = core.order.send_deferred, TickingStreams(core.phases.drivers)
+    send = core.order.send_deferred
 
     def find_streaming() -> dict[Address, ExecutionId]:
         known = core.source.history.executions
-        return {known[id].initiator: id for id in ticking.executions() if id in known}
+        return {known[id].initiator: id for id in core.ticking.executions() if id in known}
 
     return StartWork(
         find_streaming=find_streaming,

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 
 from aggregator.extension import Extension, Job, NodeCore
-from aggregator.ticking_streams import TickingStreams
 from hourglass.chain.calls import Call
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.stream_fees.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
@@ -24,14 +23,14 @@ class StreamFeesExtension(Extension):
         self._jobs: Sequence[Job] = ()
         if meters is None:
             return
-        send, ticking = core.order.send_deferred, TickingStreams(core.phases.drivers)
+        send = core.order.send_deferred
         refunds = RefundWork(
             turns=core.turns,
             stopping=core.stopping,
             chain=core.chain,
             meters=meters,
             send=send,
-            ticking=ticking,
+            ticking=core.ticking,
         )
         settlements = SettlementWork(
             turns=core.turns,
@@ -39,7 +38,7 @@ class StreamFeesExtension(Extension):
             refunds=refunds,
             edges=core.edges,
             send=send,
-            ticking=ticking,
+            ticking=core.ticking,
         )
         core.streams.attested.connect(settlements.add_attestation)
         core.streams.decided.connect(settlements.add_decision)

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from aggregator.session_driver import SessionDriver
 from hourglass.certificate.certification import AnyTable
 from hourglass.extensions.schedules.jobs.lost_quorum import find_lacking_operators
+from hourglass.records.stream_health import absent_operators
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId, PhaseIndex
+from hourglass.workflow.identifiers import BasisPoints, OperatorSetId, PhaseIndex
 
 ANSWER_S = 30.0
 """Seconds for which the check waits for refusals after a tick."""
@@ -40,7 +41,7 @@ class ActionQuorum:
         health = driver.stream_health()
         if health is None or health["state"] != "running":
             return
-        absent = {Address.parse(entry["operator"]) for entry in health["absent"]}
+        absent = absent_operators(health)
         table = driver.session.terms.table
         lacking = find_lacking_operators(table, latest, self.threshold, absent, driver.live_outsiders())
         if not lacking:

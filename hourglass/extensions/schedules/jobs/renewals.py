@@ -30,7 +30,7 @@ from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.extensions.schedules.jobs.action_quorum import ActionQuorum
 from hourglass.extensions.schedules.jobs.lost_quorum import restores_quorum
 from hourglass.reasons import Reason
-from hourglass.records.stream_health import STOPPED_REASONS
+from hourglass.records.stream_health import STOPPED_REASONS, absent_operators
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId
 from hourglass.workflow.watching import acts_on_alarms
 
@@ -287,12 +287,11 @@ class RenewalWork(Work[DueRenewal]):
             latest = await self._read_latest_members(stream.operator_set)
             if latest is None or latest.reference_timestamp <= running.table.timestamp:
                 return None
-            absent = {Address.parse(entry["operator"]) for entry in health["absent"]}
             if not restores_quorum(
                 terms.table,
                 latest,
                 terms.phase.consensus_threshold,
-                absent,
+                absent_operators(health),
                 is_stalled=is_stalled,
                 outsiders=None if stream.starter is None else driver.live_outsiders(),
             ):
