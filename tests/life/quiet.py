@@ -4,6 +4,7 @@ Nodes are not restarted, and all their clocks advance. They wake shortly before 
 life, and at least once in MAX_SKIP_S.
 """
 
+from itertools import takewhile
 from math import inf
 
 from hourglass.testing.fakes.chain.schedule_state import TimedScheduleState
@@ -28,7 +29,7 @@ def skippable_s(world) -> int:
         return 0
     is_blocked = _is_blocked(world)
     calm_s, service = now() - world.changed_at, world.service
-    if not is_blocked and calm_s < 2 * RESUME_S and _is_busy(world):
+    if not is_blocked and calm_s < 2 * RESUME_S and (_is_busy(world) or _is_recovering(world)):
         return 0
     moments = [now() + MAX_SKIP_S, *world.moments, *(time - world.chain.epoch for time in _due_times(world))]
     moments += [deadline_of(work, service.within_s, world.periods) - MINUTE for work in service.outstanding]
@@ -79,13 +80,20 @@ def _open_phases(state):
                 yield index, phase, ticks
 
 
+def _is_recovering(world) -> bool:
+    """Return True if a skip would stretch a node's recovery from minutes to hours."""
+    ended = {period.cause for period in world.periods if 0 <= now() - period.end < RESUME_S + MINUTE}
+    if world.service.project.workflow.awaited:
+        return (
+            TABLE_TOO_OLD in ended
+        )  # Rejected events are in their backoff, also those that lead to no work.
+    recent = takewhile(lambda firing: firing.at > now() - MINUTE, reversed(world.alerts.firings))
+    return bool(ended) and any(firing.text.startswith("AgentMissesTicks") for firing in recent)
+
+
 def _is_busy(world) -> bool:
     time, is_awaiting_tick = world.chain.epoch + now(), False
     definition = world.service.first_phase
-    if world.service.project.workflow.awaited and any(
-        period.cause is TABLE_TOO_OLD and now() < period.end + RESUME_S + MINUTE for period in world.periods
-    ):
-        return True  # Rejected events are still in their backoff, also those that lead to no work.
     for index, phase, ticks in _open_phases(world.chain.state):
         if ticks is None:
             if index or (definition.timeout_s < 2 * HOUR and phase.started.attempt == 1):
