@@ -10,7 +10,7 @@ from hourglass.avs.networks import STAKE_CHAIN_OF, EigenLayerAddresses, with_bui
 from hourglass.avs.values import AddressList, Amount, ApiUrl, BusUrl, Curve, Name, NonZeroAddress, Threshold
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
-from hourglass.chain.fees.streams import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S
+from hourglass.chain.fees.streams import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S, StreamRate
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.settings.types import FilePath, StrictModel
@@ -192,6 +192,17 @@ class FeesConfig(StrictModel):
     """
     stream_window_s: int = Field(default=DEFAULT_WINDOW_S, ge=60, le=7 * DAY_S)
     """The time after an execution's end in which aggregators can settle its streams."""
+
+    @property
+    def stream_rate(self) -> StreamRate:
+        """The stream settings, as the meter stores them."""
+        return StreamRate(
+            self.stream_fee_per_second,
+            self.stream_gas_allowance,
+            self.stream_period_s,
+            self.stream_window_s,
+            self.stream_fee_per_tick,
+        )
 
     @model_validator(mode="after")
     def _check_gas_rate(self) -> Self:

@@ -40,13 +40,7 @@ async def configure_fees(deployment: AvsDeployment) -> Findings:
 
 
 async def _set_stream_rate(site: Site, fees: FeesConfig, currency: Currency) -> Findings:
-    wanted = StreamRate(
-        fees.stream_fee_per_second,
-        fees.stream_gas_allowance,
-        fees.stream_period_s,
-        fees.stream_window_s,
-        fees.stream_fee_per_tick,
-    )
+    wanted = fees.stream_rate
     remedy, token = "Deploy a StreamFeeVault, and name it in `contracts.fee_vault`.", _or_zero(fees.token)
     if "stream_meter" not in site.addresses:
         if wanted.tick_price(1):

@@ -33,7 +33,6 @@ from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.loop_time import loop_time
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.nodes.aggregator import open_contracts
@@ -78,8 +77,7 @@ def _settlements_per_day() -> float:
     (interval_s,) = map(
         int, INTERVAL_OPTION.findall((TEMPLATES / TEMPLATE / "workflow.py").read_text("utf-8"))
     )
-    rate = StreamRate(FEES.stream_fee_per_second, 0, FEES.stream_period_s, per_tick=FEES.stream_fee_per_tick)
-    return DAY_S / (rate.period_ticks(interval_s) * interval_s)
+    return DAY_S / (FEES.stream_rate.period_ticks(interval_s) * interval_s)
 
 
 async def _measure(count: int, seconds: int) -> dict[str, Any]:

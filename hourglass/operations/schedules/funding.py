@@ -144,10 +144,10 @@ async def warn_about_used_limit(account: ScheduleAccount, address: Address) -> N
     if await account.schedules.owner_of(address) == address:
         return  # A renewal account takes deposits too.
     overview = await account.schedules.get_overview(address)
-    usage, funding = overview.usage, await account.schedules.read_funding(overview)
-    if usage is None or funding is None:
+    usage, start_wei = overview.usage, overview.start_wei
+    if usage is None or start_wei is None:
         return
-    if overview.spent_today_wei + funding.fee_wei + START_GAS * usage.gas_price_wei > usage.per_day_wei:
+    if overview.spent_today_wei + start_wei > usage.per_day_wei:
         account.progress.note(
             f"! The daily limit of {format_ether(usage.per_day_wei)} allows no further start today (UTC). To continue "
             f"at once, run `hourglass schedule limit {address} --per-day ETHER`."

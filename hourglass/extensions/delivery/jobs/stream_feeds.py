@@ -78,6 +78,14 @@ class WaitingUpdate:
     """The start of the gas deposit's interval at that time."""
 
 
+@dataclass(frozen=True, slots=True)
+class Decline:
+    """The reason why this node does not update a feed."""
+
+    detail: str
+    is_unpaid: bool = False
+
+
 @dataclass(slots=True, eq=False)
 class TrackedFeed:
     """A stream and the state of its feed on one chain. Times are on the event loop's clock."""
@@ -110,6 +118,8 @@ class TrackedFeed:
     """The terms of the creator's gas deposit when the feed was last read."""
     paid_from: float = float("-inf")
     """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
+    declined: Decline | None = None
+    """The outcome of the last complete attempt, if this node declined the update."""
     waiting: WaitingUpdate | None = None
     previous: ProvenStreamValue | None = None
     """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
@@ -251,7 +261,8 @@ class TrackedFeed:
     @property
     def is_unpaid(self) -> bool:
         """True if the creator has a gas deposit for this feed, but its balance or limits keep an update out."""
-        return self.offer.account is not None and self.progress.error.startswith(Reason.FEED_UNPAID.summary)
+        declined = self.declined if self.progress.state is WorkState.DECLINED else None
+        return self.offer.account is not None and declined is not None and declined.is_unpaid
 
     @property
     def state(self) -> str:
@@ -352,8 +363,9 @@ class StreamFeedWork(Work[TrackedFeed]):
             and not self.stopping.is_set()
         ):
             declined = await self._send_feed_update(tracked, tracked.consumer, due)
-        if declined and declined != tracked.progress.error:
-            log.warning("a feed is not updated", detail=declined, **self.log_fields(tracked))
+        tracked.declined = declined
+        if declined and declined.detail != tracked.progress.error:
+            log.warning("a feed is not updated", detail=declined.detail, **self.log_fields(tracked))
         tracked.progress.reset(max(self.now, tracked.paid_from))
         # The remaining keys follow as soon as the deposit pays, because the next tick may be far off.
         tracked.is_due = (
@@ -363,7 +375,7 @@ class StreamFeedWork(Work[TrackedFeed]):
             and bool(tracked.sendable_keys())
         )
         if declined:
-            tracked.progress.mark_terminal(WorkState.DECLINED, declined)
+            tracked.progress.mark_terminal(WorkState.DECLINED, declined.detail)
 
     def _should_update(self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None) -> bool:
         """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.
@@ -379,23 +391,23 @@ class StreamFeedWork(Work[TrackedFeed]):
         oldest = next(due, None)
         return oldest is not None and tracked.stored.get(oldest, NO_PRICE) == before[oldest]
 
-    async def _refresh_feed(self, tracked: TrackedFeed) -> str:
+    async def _refresh_feed(self, tracked: TrackedFeed) -> Decline | None:
         """Read the feed's current state from the chain.
 
-        Returns an empty string if this node may update the feed. Otherwise, returns the reason why it will not.
+        Returns None if this node may update the feed. Otherwise, returns the reason why it will not.
         """
         workflow_id, phase_index, payload_hash = tracked.key
         last_consumer = tracked.consumer
-        tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
+        tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, None
         if await self._has_successor(tracked):
-            declined = "A later version of the workflow updates this feed."
+            declined = Decline("A later version of the workflow updates this feed.")
         elif tracked.consumer is not None:
             tracked.offer = await self.reimbursements.offer(
                 tracked.value.creator, tracked.consumer.account, is_feed=True
             )
             if tracked.value.creator not in self.creators:
                 tracked.paid_from = self.now + tracked.offer.wait_s
-                declined = _unpaid_text(tracked, tracked.offer.refusal)
+                declined = _decline_unpaid(tracked, tracked.offer.refusal)
         if tracked.consumer is not None and not declined:
             found = await self._read_prices(tracked, tracked.consumer.account)
             if found.payload_hash == payload_hash:
@@ -403,7 +415,7 @@ class StreamFeedWork(Work[TrackedFeed]):
                 earlier = tracked.stored if tracked.consumer == last_consumer else None
                 known = replace(found, stored={**(earlier or {}), **found.stored})
             else:
-                declined = "The feed accepts only values from executions with a different payload."
+                declined = Decline("The feed accepts only values from executions with a different payload.")
         tracked.found, tracked.read_at = known, self.now
         terms = None if known is None else FeedTerms(tracked.limits, partial(self._admits, tracked))
         self.tables.set_feed(tracked.key, self.chain.chain_id, terms)
@@ -448,10 +460,12 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.bound_of = feed
         return found
 
-    async def _send_feed_update(self, tracked: TrackedFeed, feed: Consumer, due: list[bytes]) -> str:
+    async def _send_feed_update(
+        self, tracked: TrackedFeed, feed: Consumer, due: list[bytes]
+    ) -> Decline | None:
         """Send the latest values of as many due keys as fit in one transaction.
 
-        Returns the reason why nobody would pay for it, or "" once it is mined.
+        Returns the reason why nobody would pay for it, or None once it is mined.
         """
         value, due = tracked.choose_tick(due)
         # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
@@ -476,12 +490,12 @@ class StreamFeedWork(Work[TrackedFeed]):
             elif not is_allowlisted:
                 # Retry soon, because the cause may only be that another relayer was faster.
                 tracked.paid_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
-                return _unpaid_text(tracked, refusal)
+                return _decline_unpaid(tracked, refusal)
             receipt = await self.send(call)
         sent = prices_in(proof)
         tracked.found = tracked.found and tracked.found.after(sent)
         log.info("updated a feed", gas_used=receipt.gas_used, values=len(sent), **self.log_fields(tracked))
-        return ""
+        return None
 
     def log_fields(self, tracked: TrackedFeed) -> dict[str, object]:
         """Return the log fields that identify the feed."""
@@ -537,9 +551,7 @@ def _chosen_proof(value: ProvenStreamValue) -> StreamProof:
     return proof if proof.tree is None or rule is None else proof.with_keys(rule.select(proof.tree.keys.ids))
 
 
-def _unpaid_text(tracked: TrackedFeed, refusal: str) -> str:
-    """Explain why the creator's feed is not updated, or return "" if there is no refusal."""
-    return (
-        refusal
-        and f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {tracked.value.creator}. {refusal}"
-    )
+def _decline_unpaid(tracked: TrackedFeed, refusal: str) -> Decline | None:
+    """Explain why the creator's feed is not updated, or return None if there is no refusal."""
+    detail = f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {tracked.value.creator}. {refusal}"
+    return Decline(detail, is_unpaid=True) if refusal else None

@@ -71,6 +71,7 @@ def apply_funding(overview: ScheduleOverview, funding: Funding | None) -> Schedu
         overview,
         lasts_until=forecast_depletion(overview.balance_wei, overview.next_at, usage, funding),
         credit_wei=funding.credit_wei,
+        start_wei=start_wei,
         starts_per_day=usage.per_day_wei // start_wei if start_wei else None,
         can_pay=overview.balance_wei + funding.credit_wei >= MIN_START_GAS * usage.gas_price_wei,
     )

@@ -126,6 +126,8 @@ class ScheduleOverview:
     """The input of `lasts_until`, which is set once the schedule's funding has been read."""
     credit_wei: int = 0
     """The refunds in the fee vault, which the schedule collects when its balance runs out."""
+    start_wei: int | None = None
+    """The fee and gas of one start at the current prices, or None if the prices are unknown."""
     starts_per_day: int | None = None
     """The starts that the daily limit allows at the current prices, or None if the prices are unknown."""
 

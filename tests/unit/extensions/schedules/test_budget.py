@@ -7,7 +7,6 @@ import pytest
 import yaml
 from guides import uncomment_funding
 
-from hourglass.chain.fees.streams import StreamRate
 from hourglass.devtools.bench.template_service import FEES, GWEI
 from hourglass.extensions.schedules.contracts.budget import (
     START_GAS,
@@ -26,7 +25,7 @@ from hourglass.workflow.schedules import DAY_S, RecentSpending
 from hourglass.workflow.watching import acts_on_alarms
 
 NOW = 20_000 * DAY_S
-RATE = StreamRate(FEES.stream_fee_per_second, FEES.stream_gas_allowance, per_tick=FEES.stream_fee_per_tick)
+RATE = FEES.stream_rate
 
 
 @dataclass
