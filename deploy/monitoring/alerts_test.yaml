@@ -358,7 +358,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, schedule: "0x01", owner: "0x02"}
             exp_annotations:
               summary: "The deposit of schedule 0x01 runs out in 2d 0h 0m 0s."
-              description: "Without a deposit, the schedule cannot start executions. Its owner, 0x02, can add ether with `hourglass schedule deposit`."
+              description: "Without a deposit, a schedule or renewal account cannot start executions. Its owner, 0x02, can add ether with `hourglass schedule deposit`."
       - {eval_time: 25m, alertname: HourglassScheduleRunsDry, exp_alerts: []}
 
   - name: the bus's certificate expires in two weeks, until somebody renews it

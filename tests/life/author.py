@@ -9,7 +9,6 @@ from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
-from hourglass.chain.fees.streams import StreamRate
 from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.devtools.simulator.network import derive_account
 from hourglass.extensions.schedules.contracts.budget import default_daily_limit
@@ -70,13 +69,24 @@ class Author:
 
     def on_alert(self, firing):
         if firing.text.startswith(("ScheduleRunsDry", "GasDepositLow")):
-            account = GAS_DEPOSITS if firing.text.startswith("Gas") else self.schedule
-            if account not in self._topping_up:
+            accounts = (
+                [GAS_DEPOSITS]
+                if firing.text.startswith("Gas")
+                else [*self._low_accounts()] or [self.schedule]
+            )
+            for account in sorted({*accounts} - self._topping_up):
                 self._topping_up.add(account)
                 self.world.wake_at(firing.at + TOP_UP_DELAY_S)
                 self.world.spawn(self._top_up(account, firing.at + TOP_UP_DELAY_S))
 
     def causes(self):
+        state, funding = self.chain.state, self.funding
+        if any(self._low_accounts()):
+            yield oracle.DEPOSIT_LOW
+        if funding.gas and (gas := state.models.get(GAS_DEPOSITS)) and gas.balance < funding.gas.deposit // 2:
+            yield oracle.DEPOSIT_LOW
+
+    def _low_accounts(self):
         """Count a deposit as low if three days like the last busy one would leave less than half of a top-up."""
         state, funding, today = self.chain.state, self.funding, self.chain.ledger.head.timestamp // DAY
         if schedule := state.schedules.get(self.schedule):
@@ -84,9 +94,10 @@ class Author:
             recent = max((spent for day, spent in days if day >= today - 2), default=0)
             funds = schedule.balance_wei + state.fees.credits.get(self.schedule, 0)
             if funds - 3 * recent < funding.schedules.deposit // 2:
-                yield oracle.DEPOSIT_LOW
-        if funding.gas and (gas := state.models.get(GAS_DEPOSITS)) and gas.balance < funding.gas.deposit // 2:
-            yield oracle.DEPOSIT_LOW
+                yield self.schedule
+        for address, account in state.renewal_accounts.items():
+            if account.balance_wei + state.fees.credits.get(address, 0) < funding.renewals.deposit // 2:
+                yield address
 
     async def _top_up(self, account, time):
         await self.world.until(time)
@@ -98,20 +109,14 @@ class Author:
                 {account: replace(deposit, balance=deposit.balance + self.funding.gas.deposit)}
             )
         else:
-            self._send(CallContract(account, b"", self.funding.schedules.deposit))
+            budget = self.funding.schedules if account == self.schedule else self.funding.renewals
+            self._send(CallContract(account, b"", budget.deposit))
         await asyncio.sleep(15 * MINUTE)
         self._topping_up.remove(account)
 
     def _install_fees(self):
-        rate = StreamRate(
-            FEES.stream_fee_per_second,
-            FEES.stream_gas_allowance,
-            FEES.stream_period_s,
-            FEES.stream_window_s,
-            FEES.stream_fee_per_tick,
-        )
         self._call("StreamFeeVault", VAULT, "setSchedule", _schedule(FEES, ACCOUNT.address))
-        self._call("StreamMeter", METER, *rate.as_call(None))
+        self._call("StreamMeter", METER, *FEES.stream_rate.as_call(None))
         self._call("WorkflowStateMachine", self.chain.ledger.home.state_machine, "setFeeVault", VAULT)
 
     def _register(self):

@@ -157,6 +157,19 @@ def test_a_healthy_start_raises_no_alert():
     assert not alerts_of(world)
 
 
+def test_a_low_renewal_account_raises_an_alert_until_the_author_tops_it_up():
+    async def script(world):
+        ((address, account),) = world.chain.state.renewal_accounts.items()
+        world.chain.change_state(renewal_accounts={address: replace(account, balance_wei=ETHER // 100)})
+        await world.author.publish()
+        await world.sleep(10 * MINUTE)
+
+    world = run("price-oracle", script, 14 * HOUR)
+    assert alerts_of(world) == {"ScheduleRunsDry"}
+    assert world.author.top_ups == 1
+    assert world.alerts.firings[-1].at < LAUNCHED_S + 13.5 * HOUR
+
+
 def test_a_feed_that_its_deposit_does_not_pay_raises_an_alert_and_resumes():
     async def script(world):
         world.chain.ledger.base_fee_wei = 300 * GWEI

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 from simulation.keeper_network import QUORUM, Run, keeper, now, simulate
@@ -302,3 +303,9 @@ def test_a_schedule_renews_only_a_watcher_and_once_for_each_sets_table(
 
     simulate(keeper(list, is_scheduled=True), 0, script)
     assert outcomes == expected
+
+
+def test_a_watcher_causes_no_read_of_a_renewal_account(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(MemoryRenewals, "account_of", read := AsyncMock())
+    assert simulate(keeper(list, is_scheduled=True), 70).tick_times
+    read.assert_not_called()

@@ -14,6 +14,7 @@ from hourglass.extensions.schedules.contracts.port import Schedules, StartOccurr
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts, RenewStream
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.extensions.schedules.jobs.pending_actions import PendingActions
+from hourglass.extensions.schedules.jobs.renewal_funds import RenewalFunds
 from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.extensions.schedules.metrics import schedule_metric_families
@@ -72,7 +73,8 @@ class SchedulesExtension(Extension):
     def metrics(self) -> Iterator[Family]:
         """Return the metrics of due starts and deposits."""
         renewals = [renewal for job in self._renewals for renewal in job.pending_items()]
-        return schedule_metric_families(self._starts, renewals)
+        low = [account for job in self._renewals for account in job.funds.low_accounts()]
+        return schedule_metric_families(self._starts, renewals, low)
 
     def console_pages(self) -> Sequence[ConsolePage]:
         """Return the schedule list and the page of a single schedule."""
@@ -84,6 +86,7 @@ def _build_renewal_job(core: NodeCore, renewals: RenewalAccounts, starts: StartW
         turns=core.turns,
         stopping=core.stopping,
         renewals=renewals,
+        funds=RenewalFunds(renewals, core.source.chain),
         is_timed_schedule=lambda address: address in starts.timed,
         phases=core.phases,
         source=core.source,

@@ -1,12 +1,13 @@
 """Metrics of schedules."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.metrics import COUNTER, GAUGE, define_metric
 from hourglass.extensions.schedules.contracts.status import is_active
+from hourglass.extensions.schedules.jobs.renewal_funds import LowAccount
 from hourglass.extensions.schedules.jobs.renewals import DueRenewal
 from hourglass.extensions.schedules.jobs.starts import StartWork
 
@@ -24,7 +25,8 @@ DUE = define_metric(
 DEPOSIT_EXHAUSTION_TIME = define_metric(
     "schedule_dry_timestamp_seconds",
     GAUGE,
-    "Estimated time at which a schedule's deposit is used up, for the active schedules with the most ether.",
+    "Estimated time at which a schedule's deposit is used up, for the active schedules with the most ether. A "
+    "renewal account appears, with the time of its last check, while it cannot pay for renewing each running stream.",
     "schedule",
     "owner",
 )
@@ -37,7 +39,9 @@ ABANDONED = define_metric(
 METRICS = (DUE, DEPOSIT_EXHAUSTION_TIME, STARTED, ABANDONED)
 
 
-def schedule_metric_families(work: StartWork | None, renewals: Iterable[DueRenewal] = ()) -> Iterator[Family]:
+def schedule_metric_families(
+    work: StartWork | None, renewals: Iterable[DueRenewal] = (), low_accounts: Sequence[LowAccount] = ()
+) -> Iterator[Family]:
     """Yield the schedule metrics. Counts are zero if the node serves no schedules."""
     counts: Counter[tuple[str, ...]] = Counter({("waiting", ""): 0, ("failing", ""): 0})
     if work is not None:
@@ -53,8 +57,10 @@ def schedule_metric_families(work: StartWork | None, renewals: Iterable[DueRenew
         if overview.lasts_until and is_active(overview)
     ]
     richest = sorted(active, key=lambda overview: overview.balance_wei, reverse=True)[:MAX_SCHEDULE_SERIES]
+    times = [(overview.schedule, overview.owner, overview.lasts_until or 0) for overview in richest]
+    times += low_accounts[:MAX_SCHEDULE_SERIES]
     yield DEPOSIT_EXHAUSTION_TIME.with_samples(
-        {(str(overview.schedule), str(overview.owner)): overview.lasts_until or 0 for overview in richest}
+        {(str(account), str(owner)): at for account, owner, at in times}
     )
     yield STARTED.with_value(0 if work is None else work.started)
     yield ABANDONED.with_value(0 if work is None else work.abandoned)

@@ -369,8 +369,8 @@ RULES = (
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The deposit of schedule {{ $labels.schedule }} runs out in {{ $value | humanizeDuration }}.",
-        "Without a deposit, the schedule cannot start executions. Its owner, {{ $labels.owner }}, can add ether "
-        "with `hourglass schedule deposit`.",
+        "Without a deposit, a schedule or renewal account cannot start executions. Its owner, {{ $labels.owner }}, "
+        "can add ether with `hourglass schedule deposit`.",
     ),
     Rule(
         "HourglassClockWrong",

@@ -11,6 +11,7 @@ from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import (
+    RENEWAL_GAS,
     RenewalAccount,
     Renewals,
     open_renewals,
@@ -25,9 +26,6 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.watching import acts_on_alarms
-
-RENEWAL_GAS = 550_000
-"""An estimate of the gas of one renewal."""
 
 
 def require_renewals(chain: EvmChain, network: NetworkConfig) -> Renewals:

@@ -56,6 +56,7 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -327,11 +328,18 @@ class EvmSchedules(LogBasedSchedules):
         workflow = await self.chain.latest_workflow(overview.creator, overview.workflow)
         if workflow is None:
             return None
-        definition, address = workflow.definition, overview.schedule
+        return await self.quote_funding(overview.schedule, workflow, b"" if overview.is_for_events else None)
+
+    async def quote_funding(
+        self, address: Address, workflow: RegisteredWorkflow, payload: bytes | None
+    ) -> Funding:
+        """Return an account's fee and refunds. If `payload` is None, it is read from the timed schedule's terms."""
+        definition = workflow.definition
         if (vault := await FeeVault.find(self.chain)) is None:
             return Funding(definition)
         funding = Funding(definition, credit_wei=await vault.credit(None, address))
-        payload = b"" if overview.is_for_events else (await self.timing(address)).payload
+        if payload is None:
+            payload = (await self.timing(address)).payload
         try:
             price = await vault.quote(workflow.workflow_id, address, payload, len(definition.phases))
         except RevertedError:

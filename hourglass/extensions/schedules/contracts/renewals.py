@@ -11,12 +11,17 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import latest_table_info
+from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.errors import decode_start_revert
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence, StartRejection
 from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
+
+RENEWAL_GAS = 550_000
+"""An estimate of the gas of one renewal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +59,10 @@ class RenewalAccounts(Protocol):
 
     async def account_of(self, creator: Address) -> RenewalAccount | None:
         """Return the creator's account, or None if the creator has none."""
+        ...
+
+    async def quote_funding(self, account: Address, workflow: RegisteredWorkflow, payload: bytes) -> Funding:
+        """Return the fee that an account would pay for an execution, and the account's refunds."""
         ...
 
     async def latest_table(self, operator_set: OperatorSetId) -> TableId:
@@ -148,6 +157,10 @@ class Renewals:
         )
         balance_wei = await chain.balance(address)
         return RenewalAccount(address, SpendingLimits(*limits), balance_wei, is_paused, is_trusted)
+
+    async def quote_funding(self, account: Address, workflow: RegisteredWorkflow, payload: bytes) -> Funding:
+        """Return the fee that an account would pay for an execution, and the account's refunds."""
+        return await self.schedules.quote_funding(account, workflow, payload)
 
     async def latest_table(self, operator_set: OperatorSetId) -> TableId:
         """Return the table that a new execution would use."""

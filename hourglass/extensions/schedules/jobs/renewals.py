@@ -29,9 +29,11 @@ from hourglass.extensions.schedules.contracts.port import StartOccurrence, Start
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.extensions.schedules.jobs.action_quorum import ActionQuorum
 from hourglass.extensions.schedules.jobs.lost_quorum import restores_quorum
+from hourglass.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import STOPPED_REASONS, absent_operators
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId
+from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.watching import acts_on_alarms
 
 SCAN_INTERVAL_S = 2.0
@@ -69,6 +71,8 @@ class _Running(NamedTuple):
     table: TableId
     key: StreamKey
     action: ActionQuorum | None
+    covered: CoveredStream | None
+    """None for a watcher and for an execution that an event started, which no renewal account replaces."""
 
 
 def _keep_newest_version(executions: list[_Running]) -> list[_Running]:
@@ -103,6 +107,7 @@ class RenewalWork(Work[DueRenewal]):
     source: PhaseSource
     tables: StreamTables
     send: SendCall
+    funds: RenewalFunds
     due: dict[tuple[Stream, TableId], DueRenewal] = field(default_factory=dict)
     _known: dict[OpenAttempt, _Running | None] = field(default_factory=dict)
     _latest: dict[OperatorSetId, tuple[float, TableId]] = field(default_factory=dict)
@@ -115,14 +120,17 @@ class RenewalWork(Work[DueRenewal]):
     # ── Finding rejected streams ──────────────────────────────────────────────────────────────────────
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """Return the task that keeps `due` up to date."""
-        return (self._scan_forever(),)
+        """Return the tasks that keep `due` and `funds` up to date."""
+        return self._scan_forever(), self.funds.poll_forever()
 
     async def _scan_forever(self) -> None:
         while True:
             await asyncio.sleep(SCAN_INTERVAL_S)
             due = {key: item for key, item in self.due.items() if item.progress.is_in_flight}
-            for stream, executions in (await self._drop_revoked(await self._list_streams())).items():
+            streams = await self._drop_revoked(await self._list_streams())
+            latest = (_keep_newest_version(executions)[-1] for executions in streams.values())
+            self.funds.streams = [running.covered for running in latest if running.covered]
+            for stream, executions in streams.items():
                 await self._check_actions(executions)
                 table = await self._find_better_table(stream, executions)
                 if table := table or await self._find_table_with_quorum(stream, executions):
@@ -217,8 +225,10 @@ class RenewalWork(Work[DueRenewal]):
         stream = Stream(*identity, started.operator_set, execution.initiator if is_watching else None)
         key = execution.workflow_id, started.phase_index, stream.payload_hash
         action = ActionQuorum.for_workflow(workflow, started.operator_set) if is_watching else None
+        is_covered = not is_watching and decode_event_payload(execution.payload) is None
+        covered = CoveredStream(execution_id, workflow, execution.payload) if is_covered else None
         return _Running(
-            stream, execution_id, execution.initiator, attempt, workflow.version, table, key, action
+            stream, execution_id, execution.initiator, attempt, workflow.version, table, key, action, covered
         )
 
     def _list_rejections(self, executions: list[_Running]) -> list[tuple[ChainId, StreamKey]]:

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from hourglass.chain.tables.acceptance import TableId
+from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import (
     RenewalAccount,
@@ -12,6 +13,7 @@ from hourglass.extensions.schedules.contracts.renewals import (
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedule_state import renewal_account_address
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
 
 
@@ -34,6 +36,10 @@ class MemoryRenewals:
             return None
         is_trusted = state.starts_for(creator, address)
         return RenewalAccount(address, stored.limits, stored.balance_wei, stored.is_paused, is_trusted)
+
+    async def quote_funding(self, account: Address, workflow: RegisteredWorkflow, payload: bytes) -> Funding:
+        """Return the fee that an account would pay for an execution, and the account's refunds."""
+        return await MemorySchedules(self.chain).quote_funding(account, workflow)
 
     async def latest_table(self, operator_set: OperatorSetId) -> TableId:
         """Return the table that a new execution would use. Its timestamp is 0 if the set has no table."""

@@ -25,6 +25,7 @@ from hourglass.testing.fakes.chain.schedule_state import (
     StoredSchedule,
     TimedScheduleState,
 )
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules import Overlap, RecentSpending, Schedule
@@ -69,8 +70,12 @@ class MemorySchedules(LogBasedSchedules):
         workflow = await self.chain.latest_workflow(overview.creator, overview.workflow)
         if workflow is None:
             return None
+        return await self.quote_funding(overview.schedule, workflow)
+
+    async def quote_funding(self, address: Address, workflow: RegisteredWorkflow) -> Funding:
+        """Return an account's fee and refunds. The fake's fees do not depend on the payload."""
         fees, definition = (await self.chain.visible_head_with_state()).state.fees, workflow.definition
-        credit_wei = fees.credits.get(overview.schedule, 0)
+        credit_wei = fees.credits.get(address, 0)
         return Funding(definition, quote_execution(fees, definition), fees.rate, credit_wei)
 
     async def minimum_event_value(self, schedule: Address) -> int | None:

@@ -51,6 +51,7 @@ from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, Renewals, open_renewals
 from hourglass.extensions.schedules.jobs import renewals as renewal_job
+from hourglass.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from hourglass.operations import streaming
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.policies import finding
@@ -287,6 +288,16 @@ async def test_a_renewal_account_pays_once_for_each_stream_and_table(tmp_path: P
         shown, _ = await world.run(ALICE, "schedule renewals --deposit 1")
         assert shown["state"] == "is active", "programs compare this released value"
         account = await world.renewal_account(ALICE)
+        workflow = await world.home.latest_workflow(world.account(ALICE).address, "ticker")
+        funds = RenewalFunds(world.renewals, world.home, [CoveredStream(bytes(32), workflow, b"")])
+        await funds.refresh(0)
+        assert not funds.low_accounts()
+        await world.send(
+            ALICE, world.renewals.schedules.build_owner_call(account.address, "withdraw", 10**18)
+        )
+        await funds.refresh(3_600)
+        assert [low.address for low in funds.low_accounts()] == [account.address]
+        await world.send(ALICE, CallContract(account.address, b"", 10**18))
 
         async def renew(execution: ExecutionId, who: int = hostile) -> ExecutionId:
             data = load_contract("RenewalAccount").encode_call("renew", execution)
