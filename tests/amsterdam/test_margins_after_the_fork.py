@@ -16,5 +16,5 @@ async def test_aggregators_earn_from_a_feed_and_a_keeper(on_fork: Callable[[str]
     for scenario in SCENARIOS:
         if scenario.template in {"price-oracle", "keeper"}:
             # The first execution pays for new storage slots, so a smaller sample would overstate them.
-            month = await measure_month(scenario, HIGHEST_GAS_PRICE_WEI, max_periods=10)
+            month = await measure_month(scenario, HIGHEST_GAS_PRICE_WEI, max_executions=10)
             assert_aggregators_earn_only_from_results(month)

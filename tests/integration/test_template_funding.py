@@ -99,9 +99,8 @@ async def test_a_template_runs_for_90_days_with_a_top_up_at_each_alert(tmp_path:
             if template == "keeper":
                 await upkeep(service, HOUR_S if count % 54 >= 30 else DAY_S)
             else:
-                # The first execution moves the funds, and the checkpoint expires in every second one after it.
-                has_alarm = template == "yield" and count % 2 == 1
-                await (await service.start()).finish(DAY_S if has_alarm else None)
+                # The treasury's checkpoint expires after four days.
+                await (await service.start()).finish(4 * DAY_S if template == "yield" else None)
             if await runs_dry(service):
                 await author.send(CallContract(service.schedule, b"", deposit_wei))
                 top_ups += 1

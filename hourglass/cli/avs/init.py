@@ -39,7 +39,7 @@ operator_sets:
     curve: bn254
     strategies: ["{strategy}"]
     min_stake: 100 ether # the least total stake, in shares
-    max_staleness_s: 12d13h # a stream of 106 hours can then start on a weekly table that is a day late
+    max_staleness_s: 12d13h # a stream of 102 hours can then start on a weekly table that is a day late
 operators: {operators} # the accounts that may register
 aggregators: {aggregators}
 aggregator_urls: {aggregator_urls} # each aggregator's status API, by account, for authors and payers

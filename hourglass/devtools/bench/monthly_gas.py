@@ -25,7 +25,7 @@ from hourglass.workflow.schedules import DAY_S
 MILLION, HOUR_S = 10**6, 3_600
 FEED_UPDATES_PER_DAY = 48
 Provocation = Callable[[LocalChain, Mapping[str, Address], int], Awaitable[None]]
-"""Prepares the chain at the start of an execution. The number is that of the next alarm."""
+"""Prepares the chain at the start of the execution with this number, so that the execution ends at an alarm."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,11 +37,8 @@ class Scenario:
     goal: int
     """The most gas that the month may take before the Amsterdam fork."""
     alarm_gaps_s: tuple[int, ...] = ()
-    """The times between alarms, which repeat throughout the month. Idle executions fill a gap beyond the timeout."""
+    """The times between alarms, which repeat throughout the month. Each must be within the stream's timeout."""
     provoke: Provocation | None = None
-    """Makes an execution end at an alarm."""
-    calm: Provocation | None = None
-    """Keeps an execution idle."""
     feed_updates_per_day: int = 0
 
 
@@ -50,29 +47,17 @@ async def _open_auction(chain: LocalChain, contracts: Mapping[str, Address], _: 
 
 
 async def _swap_rates(chain: LocalChain, contracts: Mapping[str, Address], number: int) -> None:
-    """Make the other vault better for every second alarm. The alarms in between renew the checkpoint."""
+    """Make the other vault better for every second execution. The executions in between renew the checkpoint."""
     better, worse = ("Steady", "Bold") if number // 2 % 2 == 0 else ("Bold", "Steady")
-    for name, rate in ((better, 6), (worse, 1)):
+    for name, rate in ((better, 4), (worse, 1)):
         await chain.send(contracts[name], "setRate(uint256)", rate, sender=2)
-
-
-async def _level_rates(chain: LocalChain, contracts: Mapping[str, Address], _: int) -> None:
-    for name in ("Steady", "Bold"):
-        await chain.send(contracts[name], "setRate(uint256)", 1, sender=2)
 
 
 SCENARIOS = (
     Scenario("security-monitor", "no alarm", 25 * MILLION),
     Scenario("keeper", "one upkeep a day", 130 * MILLION, (DAY_S,), _open_auction),
     Scenario("price-oracle", "48 updates a day", 600 * MILLION, feed_updates_per_day=FEED_UPDATES_PER_DAY),
-    Scenario(
-        "yield",
-        "four moves, four checkpoints",
-        50 * MILLION,
-        (84 * HOUR_S, 96 * HOUR_S),
-        _swap_rates,
-        _level_rates,
-    ),
+    Scenario("yield", "four moves, four checkpoints", 50 * MILLION, (84 * HOUR_S, 96 * HOUR_S), _swap_rates),
 )
 
 
@@ -142,26 +127,25 @@ async def measure(gas_price_wei: int) -> list[dict[str, Any]]:
     return [(await measure_month(scenario, gas_price_wei)).as_row() for scenario in SCENARIOS]
 
 
-async def measure_month(scenario: Scenario, gas_price_wei: int, max_periods: int | None = None) -> Month:
+async def measure_month(scenario: Scenario, gas_price_wei: int, max_executions: int | None = None) -> Month:
     """Send a month's transactions on a new chain. Only the first day's feed updates are sent, and count for each day.
 
-    A period ends at an alarm, or is one execution in a month without alarms. With `max_periods`, only that part of the
-    month is played. The result is scaled to 30 days.
+    With `max_executions`, only that part of the month is played, and the result is scaled.
     """
     with TemporaryDirectory(prefix="hourglass-") as folder:
         async with open_template_service(
             Path(folder) / "service", scenario.template, gas_price_wei
         ) as service:
             funds_wei = await service.authors_funds()
-            periods = MONTH_S / fmean(scenario.alarm_gaps_s or [service.stream.timeout_s])
-            played = min(round(periods), max_periods or round(periods))
+            executions = MONTH_S / fmean(scenario.alarm_gaps_s or [service.stream.timeout_s])
+            played = round(min(executions, max_executions or executions))
             for number in range(played):
-                await _play_period(service, scenario, number)
+                await _play_execution(service, scenario, number)
             await service.pay_out()
             prices = await read_storage_prices(service.chain.rpc)
             author_wei = await service.authors_funds() - funds_wei
             protocol_wei = await service.funds_of(PROTOCOL_RECIPIENT)
-    scale = periods / played
+    scale = executions / played
     weights = dict.fromkeys(Step, scale) | {Step.FEED_UPDATE: MONTH_DAYS}
     feed_wei = sum(sent.net_wei + sent.gas * gas_price_wei for sent in service.sent[Step.FEED_UPDATE])
     author_wei = round((author_wei + feed_wei) * scale) - feed_wei * MONTH_DAYS
@@ -170,19 +154,11 @@ async def measure_month(scenario: Scenario, gas_price_wei: int, max_periods: int
     )
 
 
-async def _play_period(service: TemplateService, scenario: Scenario, number: int) -> None:
-    gaps_s = scenario.alarm_gaps_s
-    alarm_after_s = gaps_s[number % len(gaps_s)] if gaps_s else None
-    while alarm_after_s is not None and alarm_after_s >= service.stream.timeout_s:
-        execution = await service.start()
-        if scenario.calm is not None:
-            await scenario.calm(service.local, service.contracts, number)
-        await execution.finish(None)
-        # An idle execution ends at its last tick, which precedes the timeout.
-        alarm_after_s -= (execution.ticks.tick_count - 1) * execution.ticks.interval_s
+async def _play_execution(service: TemplateService, scenario: Scenario, number: int) -> None:
     execution = await service.start()
     if scenario.provoke is not None:
         await scenario.provoke(service.local, service.contracts, number)
     if number == 0:
         await execution.update_feed(scenario.feed_updates_per_day)
-    await execution.finish(alarm_after_s)
+    gaps_s = scenario.alarm_gaps_s
+    await execution.finish(gaps_s[number % len(gaps_s)] if gaps_s else None)

@@ -12,7 +12,7 @@ guard = Workflow("service-name")
 # Operators check each Ethereum block twice, once it is three blocks deep. Each execution costs gas, so it
 # runs for as long as a weekly operator table that is a day late allows: see README.md.
 @guard.continuous(
-    operator_set=1, threshold="66.67%", interval="6s", timeout="106h", until=True, tolerance="exact", depth=3
+    operator_set=1, threshold="66.67%", interval="6s", timeout="102h", until=True, tolerance="exact", depth=3
 )
 async def is_short(ctx: Context) -> bool:
     """Return True if the vault is running and holds less than it owes. True ends the stream."""

@@ -25,7 +25,7 @@ def choose_vault(current: int, before: list[int], after: list[int]) -> int:
 
 
 @keeper.continuous(
-    operator_set=1, threshold="66.67%", interval="1h", timeout="106h", until=True, tolerance="exact", depth=3
+    operator_set=1, threshold="66.67%", interval="1h", timeout="102h", until=True, tolerance="exact", depth=3
 )
 async def due(ctx: Context) -> bool:
     """Return True if another vault earns more, or if the checkpoint is too old. True ends the stream."""

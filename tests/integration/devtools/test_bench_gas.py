@@ -52,12 +52,12 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
 @pytest.mark.processes
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.template)
 async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(scenario: Scenario) -> None:
-    """Two periods overstate a month, because first uses of storage and the claims' overhead count many times."""
-    month = await measure_month(scenario, HIGHEST_GAS_PRICE_WEI, max_periods=2)
+    """Two executions overstate a month, because first uses of storage and the claims' overhead count many times."""
+    month = await measure_month(scenario, HIGHEST_GAS_PRICE_WEI, max_executions=2)
     assert_aggregators_earn_only_from_results(month)
     assert month.total().gas <= scenario.goal
 
-    # The second period creates no storage that later ones would reuse.
+    # The second execution creates no storage that later ones would reuse.
     sent = {step: costs[len(costs) // 2 :] for step, costs in month.sent.items()}
     settlements = sent[Step.SETTLEMENT]
     pairs = [
@@ -65,8 +65,7 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
         (REFUND, sent[Step.REFUND][-1]),
         (FIRST_SETTLEMENT, settlements[0]),
     ]
-    if len(settlements) > len(sent[Step.START]):  # an execution settles more than once
-        pairs.append((SETTLEMENT, settlements[1]))
+    pairs += [(SETTLEMENT, cost) for cost in settlements[1:2]]
     pairs += [(FEED_UPDATE, cost) for cost in sent[Step.FEED_UPDATE][-1:]]
     for constant, measured in pairs:
         # Hashing a message to the curve takes a varying number of tries, at 5,000 gas each.
@@ -82,9 +81,7 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
         2 * replace(month, sent=sent).total(*set(Step) - {Step.CLAIM, Step.WITHDRAWAL, Step.DELIVERY}).gas
     )
     if scenario.alarm_gaps_s:
-        gap_s, timeout_s = fmean(scenario.alarm_gaps_s), workflow.compile().phases[0].timeout_s
-        idle_share = gap_s // timeout_s * timeout_s / gap_s
-        expected = MONTH_S / gap_s * (estimate.action.gas - DELIVER.gas) + idle_share * estimate.idle.gas
+        expected = MONTH_S / fmean(scenario.alarm_gaps_s) * (estimate.action.gas - DELIVER.gas)
     else:
         beyond_heartbeats = max(0, scenario.feed_updates_per_day - 24) * MONTH_DAYS
         expected = estimate.idle.gas + beyond_heartbeats * estimate.action.gas
