@@ -143,7 +143,7 @@ class ChainReader:
     """Read-only access to chain state at one block, available to handlers as `ctx.chain`.
 
     In IMMEDIATE, CONDITIONAL and AGGREGATION phases, all operators read the same block. In COORDINATION and CONTINUOUS
-    phases, each operator reads the head block that it knew when the handler was called.
+    phases, each operator reads the head block that it knew when the handler was called, unless the phase sets `depth`.
     """
 
     block: BlockNumber

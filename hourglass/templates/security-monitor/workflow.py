@@ -10,7 +10,7 @@ guard = Workflow("service-name")
 
 
 # Operators check each Ethereum block twice, once it is three blocks deep. Each execution costs gas, so it
-# runs for as long as a weekly operator table that is a day late allows: see README.md.
+# runs for three settlement periods, the most that a late operator table allows: see README.md.
 @guard.continuous(
     operator_set=1, threshold="66.67%", interval="6s", timeout="102h", until=True, tolerance="exact", depth=3
 )
