@@ -16,8 +16,8 @@ TOKEN, FREEZER = contract_address("Token"), contract_address("Freezer")
 TRANSFER = "Transfer(address,address,uint256)"
 MIXER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"  # the mixer whose deposits are investigated
 MIN_AMOUNT = 50  # the minimum transfer and balance; on a real network, use a few thousand dollars' worth
-HOUR_S = 3_600
-LOOK_BACK_S = HOUR_S  # how much history operators read before the transfer to the mixer
+MAX_DELAY_S = 6 * 86_400  # the oldest transfer that can be investigated; operators read up to seven days
+LOOK_BACK_S = 3_600  # how much history operators read before the transfer to the mixer
 IGNORED_SOURCES = 2  # most people are funded by one or two accounts, so the two largest sources are ignored
 MAX_OTHER_PERCENT = 20  # funds from all other sources may be at most this share of the transfer
 
@@ -25,12 +25,21 @@ desk = Workflow("service-name")
 
 
 async def locate_event(ctx: Context, sender: str) -> tuple[int, int]:
-    """Return the event's block and an upper bound on its age, because an outage can delay a start by a day."""
-    for age_s in range(300, 26 * HOUR_S, HOUR_S):
-        for transfer in await ctx.chain.events(TOKEN, TRANSFER, sender, MIXER, within=age_s):
-            if transfer.transaction_hash == ctx.event.transaction_hash:
-                return transfer.block, age_s
-    raise LookupError(f"the last day's logs lack the transfer in 0x{ctx.event.transaction_hash.hex()}")
+    """Return the event's block, and its age in seconds, rounded up by at most five minutes.
+
+    An outage can delay an investigation. The search widens until it finds the event, and then bisects.
+    """
+    block, min_age_s, max_age_s = None, 0, MAX_DELAY_S
+    while max_age_s - min_age_s > 300:
+        age_s = min(2 * min_age_s + 300, (min_age_s + max_age_s) // 2)
+        transfers = await ctx.chain.events(TOKEN, TRANSFER, sender, MIXER, within=age_s)
+        if found := [log for log in transfers if log.transaction_hash == ctx.event.transaction_hash]:
+            block, max_age_s = found[0].block, age_s
+        else:
+            min_age_s = age_s
+    if block is None:
+        raise LookupError(f"the logs of the last {MAX_DELAY_S} s lack the transfer; investigate it by hand")
+    return block, max_age_s
 
 
 # The retries outlast an outage of half an hour.
