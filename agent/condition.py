@@ -20,7 +20,7 @@ from agent.read_point import (
     latest_read_point,
 )
 from agent.remote_deliveries import AlwaysDelivered
-from agent.signing_times import earliest_condition_time, is_dated_by_chain
+from agent.signing_times import dated_parts, earliest_condition_time
 from agent.view_conditions import ViewCalls
 from hourglass.certificate.digests import approval_digest
 from hourglass.chain.approvals import explain_prefixed_approval, verified_approvals
@@ -121,8 +121,8 @@ async def evaluate_condition(
     waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
 
     dated_at = None
-    if is_dated_by_chain(phase) and not code.snapshot.is_speculative:
-        dated_at = await earliest_satisfied_time(condition, found, view, chain, identity.confirmations)
+    if (parts := dated_parts(phase)) and not code.snapshot.is_speculative:
+        dated_at = await earliest_satisfied_time(parts, found, view, chain, identity.confirmations)
 
     def unmet(detail: str) -> Rejection:
         not_before = earliest_condition_time(condition)

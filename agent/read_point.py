@@ -5,10 +5,11 @@ this is the block in which the attempt started. A CONDITIONAL phase uses the blo
 trigger that it waited for.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from agent.checks import ChainSnapshot
+from agent.signing_times import DatedPart
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
@@ -152,36 +153,29 @@ async def earliest_satisfied_block(
 
 
 async def earliest_satisfied_time(
-    condition: Condition,
+    parts: Iterable[DatedPart],
     found: Mapping[ChainEvent, ChainLog],
     view: PhaseView,
     chain: Chain,
     confirmations: int,
 ) -> ChainTime | None:
-    """Return the time since which a condition's times, blocks and deliveries hold, or None if they do not hold yet.
+    """Return the time since which all of a condition's `dated_parts` hold, or None if one does not hold yet.
 
     Thresholds hold at an unconfirmed block, which a reorg can replace with a much later one. A time threshold therefore
     gives its own time, and a block threshold that of the block which it confirms. Raises ChainError.
     """
-    match condition:
-        case AllOf(parts) | AnyOf(parts):
-            times = [await earliest_satisfied_time(part, found, view, chain, confirmations) for part in parts]
-            known = [time for time in times if time is not None]
-            if isinstance(condition, AnyOf):
-                return min(known, default=None)
-            return max(known) if len(known) == len(times) else None
-        case TimeThreshold(when):
-            return ChainTime(max(when, view.started_at)) if when <= view.as_of else None
-        case BlockThreshold(number) if number > view.block:
-            return None
-        case BlockThreshold(number):
-            if number - confirmations <= view.started_block:
-                return view.started_at
-            return (await _fetch_block(BlockNumber(number - confirmations), chain)).time
-        case ResultDelivered(chain_id=None) if condition.event not in found:
-            return None
-        case _:
-            return (await earliest_satisfied_block(condition, found, view, chain)).time
+    time, block = view.started_at, view.started_block
+    for part in parts:
+        match part:
+            case TimeThreshold(when) if when <= view.as_of:
+                time = max(time, ChainTime(when))
+            case BlockThreshold(number) if number <= view.block:
+                block = max(block, BlockNumber(number - confirmations))
+            case ResultDelivered() if part.event in found:
+                block = max(block, found[part.event].block)
+            case _:
+                return None
+    return time if block == view.started_block else max(time, (await _fetch_block(block, chain)).time)
 
 
 async def first_block_at_or_after(

@@ -38,7 +38,7 @@ from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import chain_events
 from messages.types import PhaseRequest
 
-HEADER_DATED = (TimeThreshold, BlockThreshold)
+DatedPart = TimeThreshold | BlockThreshold | ResultDelivered
 START_DATED = (Always, PriceThreshold, OracleValue, DataHash, MultiSig, ResultCompare)
 """Conditions that count as true from the attempt's start, whenever an operator finds them true."""
 
@@ -110,39 +110,28 @@ def earliest_condition_time(condition: Condition) -> ChainTime:
             return ChainTime(0)
 
 
-def is_dated_by_chain(phase: PhaseDefinition) -> bool:
-    """Return True if the chain proves that the phase's condition was false before the block that satisfied it.
+def dated_parts(phase: PhaseDefinition) -> list[DatedPart]:
+    """Return the times, blocks and source-chain deliveries that date the result, or none if the attempt's start does.
 
-    A view call may have been true before, an endpoint may omit an earlier log, and code may change its condition.
+    Only `AllOf` leads to them, so every signature on any fork needed each one. An alternative in `AnyOf` may have held
+    on an orphaned fork. `Deliveries` logs a result once, so an omitted log keeps the condition false.
     """
-    if not phase.trigger_condition:
-        return False
-    condition = decode(phase.trigger_condition, phase.dependencies)
-    return _has_fixed_date(condition) and _needs_unique_block(condition)
+    dated: list[DatedPart] = []
+    required = [decode(phase.trigger_condition, phase.dependencies)] if phase.trigger_condition else []
+    while required:
+        match part := required.pop():
+            case AllOf(parts):
+                required.extend(parts)
+            case TimeThreshold() | BlockThreshold() | ResultDelivered(chain_id=None):
+                dated.append(part)
+            case _ if not all(isinstance(leaf, START_DATED) for leaf in leaves_of(part)):
+                return []
+    return dated
 
 
-def _has_fixed_date(condition: Condition) -> bool:
-    """Return True if every evaluation that finds the condition true dates it alike, whatever logs it misses."""
-    match condition:
-        case AllOf(parts):
-            return all(map(_has_fixed_date, parts))
-        case ResultDelivered():
-            # A result is delivered once, and only `AllOf` leads here, so an omitted log keeps the condition false.
-            return True
-        case _:
-            return all(isinstance(leaf, HEADER_DATED + START_DATED) for leaf in leaves_of(condition))
-
-
-def _needs_unique_block(condition: Condition) -> bool:
-    match condition:
-        case AllOf(parts):
-            return any(map(_needs_unique_block, parts))
-        case AnyOf(parts):
-            return all(map(_needs_unique_block, parts))
-        case TimeThreshold() | BlockThreshold() | ResultDelivered(chain_id=None):
-            return True
-        case _:
-            return False
+def is_dated_by_chain(phase: PhaseDefinition) -> bool:
+    """Return True if the chain proves a time before which the phase's condition was false."""
+    return bool(dated_parts(phase))
 
 
 def check_series_time(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:

@@ -7,10 +7,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+CLOCK_AGREEMENT_S = 60
+"""The largest difference at which the chain's time confirms the wall clock. It allows for a few missed blocks."""
 
 
 class LocalTime(NamedTuple):
-    """A reading of the wall clock and, unless `boot_id` is empty, of the machine's uptime."""
+    """A reading of the wall clock and of the machine's uptime. `boot_id` is empty if the boot is unknown."""
 
     unix: int
     boot_id: str = ""
@@ -22,10 +24,22 @@ class LocalTime(NamedTuple):
             return self.uptime_s - earlier.uptime_s
         return self.unix - earlier.unix
 
+    def corrected_unix(self, now: "LocalTime", chain_time: int) -> int:
+        """Return `unix`, lowered if the wall clock has since been set back and now agrees with the chain.
+
+        Both readings must come from one process. Neither a wrong clock nor a stale head alone can lower the result.
+        """
+        if abs(now.unix - chain_time) > CLOCK_AGREEMENT_S:
+            return self.unix
+        # Add one second, because the two clocks are rounded separately.
+        return min(self.unix, max(now.unix, chain_time) - (now.uptime_s - self.uptime_s) + 1)
+
 
 def read_uptime() -> tuple[str, int]:
     """Return the boot's ID and the seconds since that boot, including suspensions. The ID is empty if unknown."""
+    boot_id, uptime_s = "", time.monotonic()
     if sys.platform == "linux":
+        uptime_s = time.clock_gettime(time.CLOCK_BOOTTIME)
         with suppress(OSError):  # systemd's `ProcSubset=pid` hides the file
-            return BOOT_ID.read_text("ascii").strip(), int(time.clock_gettime(time.CLOCK_BOOTTIME))
-    return "", 0
+            boot_id = BOOT_ID.read_text("ascii").strip()
+    return boot_id, int(uptime_s)

@@ -101,7 +101,7 @@ class Signer:
     """Returns the local Unix time. Only simulations and tests may omit it."""
     uptime: Callable[[], tuple[str, int]] = field(default=lambda: ("", 0), compare=False)
     """See `read_uptime`. By default, only `clock` measures a downtime."""
-    _restarted_at: int = field(default=0, init=False, compare=False)
+    _restarted_at: LocalTime | None = field(default=None, init=False, compare=False)
     """The local time of the last freshness check. Every gap in the journal ended before it, however old the head was.
     It is not stored, so a wrong clock has no lasting effect.
     """
@@ -171,7 +171,7 @@ class Signer:
         self.journal.record_operator_sets({*self._keys.bls, *self._keys.ecdsa}, ChainTime(now + 1))
         clock, last_clock = self._read_clock(), self.journal.read_heartbeat_clock()
         local_age_s = 0 if clock is None or last_clock is None else clock.seconds_since(last_clock)
-        self._restarted_at = 0 if clock is None else clock.unix
+        self._restarted_at = clock
         watermark = compute_startup_watermark(self.journal.last_heartbeat, now, trusted_s, local_age_s)
         self._restart_raised_watermark = watermark is not None
         self.journal.record_heartbeat_time(now, watermark or ChainTime(0), clock)
@@ -183,6 +183,17 @@ class Signer:
 
     def _read_clock(self) -> LocalTime | None:
         return None if self.clock is None else LocalTime(int(self.clock()), *self.uptime())
+
+    def _follows_restart(self, time: int, unsigned: UnsignedAttestation | Deferral) -> bool:
+        """Return True if `time` is later than the last restart, allowing for a clock that was ahead then."""
+        restart = self._restarted_at
+        if restart is None or time > restart.unix:
+            return True
+        now = self._read_clock()
+        # The heartbeat may still extrapolate a stale head after the endpoint has caught up.
+        head_time = unsigned.head_time if isinstance(unsigned, UnsignedAttestation) else None
+        chain_time = max(head_time or 0, self.journal.last_heartbeat or 0)
+        return now is not None and time > restart.corrected_unix(now, chain_time)
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Sign and journal an observation, or return the slot's earlier observation. Raises SignerError."""
@@ -271,18 +282,20 @@ class Signer:
         """
         if unsigned.stream_began is None or not self._restart_raised_watermark:
             return
-        if unsigned.stream_began < self.journal.watermark and unsigned.began <= self._restarted_at:
+        if unsigned.stream_began < self.journal.watermark and not self._follows_restart(
+            unsigned.began, unsigned
+        ):
             raise SignerError(
                 Reason.BELOW_WATERMARK,
-                f"The action on an alarm at this tick could have been signed from {unsigned.began}, and the "
-                f"signer restarted at {self._restarted_at} by its own clock.",
+                f"The action on an alarm at this tick could have been signed from {unsigned.began}, before the "
+                "signer's restart by its own clock. If this lasts over two minutes, check that clock.",
             )
 
     def _check_watermark(self, unsigned: UnsignedAttestation | Deferral, conflicts_from: int) -> None:
         """Raise SignerError(BELOW_WATERMARK) if the journal may lack a conflicting signature."""
         began: int = unsigned.began
         # The watermarks come from a head block that may have been stale, so a later date must also pass the clock.
-        if conflicts_from > max(began, self._restarted_at):
+        if conflicts_from > began and self._follows_restart(conflicts_from, unsigned):
             began = conflicts_from
         if began < self.journal.watermark:
             raise SignerError(

@@ -167,7 +167,10 @@ def test_a_deferral_of_speculation_neither_blocks_nor_covers_an_alarms_action() 
         (BlockThreshold(11), True),
         (AllOf((price_above(1), ResultDelivered(0))), True),
         (AnyOf((price_above(1), TimeThreshold(DUE))), False),
-        (AnyOf((BlockThreshold(11), TimeThreshold(DUE))), True),
+        (AllOf((Not(ResultCompare(0, Comparison.AT_LEAST, 1)), ResultDelivered(0))), True),
+        (AnyOf((BlockThreshold(11), TimeThreshold(DUE))), False),
+        (AllOf((ResultDelivered(0), AnyOf((BlockThreshold(11), TimeThreshold(DUE))))), False),
+        (ResultDelivered(0, 10), False),
         (DELIVERED_OR_DUE, False),
         (AllOf((BlockThreshold(11), DELIVERED_OR_DUE)), False),
         (AnyOf((AllOf((price_above(1), ResultDelivered(0))), BlockThreshold(11))), False),
@@ -259,17 +262,17 @@ async def test_a_signer_without_deferrals_blocks_no_work_and_is_not_asked_at_eac
 
 
 def evaluate(
-    condition: Any, now: int, delivered_in: int | None = None, stall_s: int = 0
+    condition: Any, now: int, delivered_in: int | None = None, stall_s: int = 0, stalled: int = 350
 ) -> tuple[ChainSnapshot, Any]:
     """Evaluate a condition with a price of 0, on a chain whose block 100 starts the attempt.
 
-    Block 350 comes `stall_s` after `DUE`.
+    Block 350 is due at `DUE`. Blocks from `stalled` on come `stall_s` late.
     """
     phase = samples.phase(PhaseType.CONDITIONAL, dependencies=(0,), trigger_condition=encode(condition))
     snapshot = snapshot_at(now, phase, block=100 + (now - stall_s - START) // 12, started_block=100)
     chain = AsyncMock()
     chain.block.side_effect = lambda number: Mock(
-        number=number, timestamp=START + 12 * (number - 100) + stall_s * (number >= 350)
+        number=number, timestamp=START + 12 * (number - 100) + stall_s * (number >= stalled)
     )
     chain.phase.return_value = Mock(status=PhaseStatus.COMPLETED, started_block=99)
     chain.logs_matching.return_value = [Mock(block=delivered_in)] if delivered_in else []
@@ -374,6 +377,7 @@ def test_the_wall_clock_measures_a_downtime_if_the_boot_id_is_hidden(tmp_path: P
     with patch("agent.journal.local_time.BOOT_ID", tmp_path / "missing"):
         Signer(journal, KEYS, lambda: START, read_uptime).record_heartbeat(START)
         assert Signer(journal, KEYS, lambda: START + 61, read_uptime).check_freshness(START, 60)
+        assert read_uptime()[1] > 0
 
 
 def test_a_backup_relies_on_a_deferral_that_an_export_must_therefore_keep() -> None:
@@ -433,7 +437,7 @@ def test_the_clock_blocks_no_tick_after_a_short_restart_of_a_new_stream_or_witho
 
 
 @pytest.mark.parametrize(
-    "condition", [TimeThreshold(DUE), BlockThreshold(350), AnyOf((TimeThreshold(DUE), BlockThreshold(350)))]
+    "condition", [TimeThreshold(DUE), BlockThreshold(350), AllOf((TimeThreshold(DUE), BlockThreshold(350)))]
 )
 def test_a_reorg_that_delays_a_thresholds_block_yields_no_second_result(condition: Any) -> None:
     outcomes = []
@@ -442,6 +446,60 @@ def test_a_reorg_that_delays_a_thresholds_block_yields_no_second_result(conditio
         assert met.held_since.time == DUE + stall_s
         outcomes.append(refusal(restart(lost_at), snapshot, samples.request(), evaluate_condition=met))
     assert outcomes == [None, Reason.BELOW_WATERMARK]
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        AnyOf((BlockThreshold(350), TimeThreshold(DUE + 84))),
+        AnyOf((BlockThreshold(350), TimeThreshold(DUE))),
+        AllOf((BlockThreshold(101), AnyOf((BlockThreshold(350), TimeThreshold(DUE + 84))))),
+        Not(AllOf((Not(BlockThreshold(350)), Not(TimeThreshold(DUE + 84))))),
+    ],
+)
+def test_an_alternative_that_held_on_an_orphaned_fork_yields_no_second_result(condition: Any) -> None:
+    outcomes = []
+    for lost_at, now, stall_s in (START - 1, DUE, 0), (DUE + 12, DUE + 84, 96):
+        snapshot, met = evaluate(condition, now, stall_s=stall_s, stalled=349)
+        outcomes.append(refusal(restart(lost_at), snapshot, samples.request(), evaluate_condition=met))
+    assert outcomes == [None, Reason.BELOW_WATERMARK]
+
+
+def set_clock_after_restart(head: int, clock: int, elapsed_s: int, new_clock: int) -> Signer:
+    """The journal is outdated, and the boot ID is hidden, as under the signer's systemd unit."""
+    signer = Signer(restart(START - 1).journal, KEYS, lambda: clock, lambda: ("", 5))
+    signer.check_freshness(head, 60)
+    signer.clock, signer.uptime = lambda: new_clock, lambda: ("", 5 + elapsed_s)
+    return signer
+
+
+@pytest.mark.parametrize("head", [DUE, START + 600])
+def test_a_corrected_clock_reopens_only_what_follows_the_restart(head: int) -> None:
+    now = DUE + 3_600
+    signer = set_clock_after_restart(head, DUE + 8 * 3_600, 3_600, now)
+    signer.record_heartbeat(now)
+    assert propose_series(signer, now, (DUE - START) // MAX_ROUND_TIMEOUT_S) is Reason.BELOW_WATERMARK
+    assert request_action(signer, now, DUE + 61, speculative=False) is Reason.BELOW_WATERMARK
+    assert signs_tick(signer, now)
+    assert propose_series(signer, now, (now - START) // MAX_ROUND_TIMEOUT_S) is None
+    assert request_action(signer, now, now, speculative=False) is None
+    signer.defer(replace(HOLD, until=0, conflicts_from=now))
+
+
+@pytest.mark.parametrize(("back_s", "lag_s"), [(60, 0), (600, 0), (DAY_S, 0), (DAY_S, 600), (0, 600)])
+def test_a_clock_that_is_set_back_wrongly_reopens_nothing(back_s: int, lag_s: int) -> None:
+    now = DUE + 900
+    signer = set_clock_after_restart(START + 600, DUE, 900, now - back_s)
+    signer.record_heartbeat(now - 600)
+    assert request_action(signer, now - lag_s, DUE + 61, speculative=False) is Reason.BELOW_WATERMARK
+    assert request_action(signer, now - lag_s, DUE + 62, speculative=False) is None
+
+
+def test_a_signer_without_uptime_keeps_the_time_of_its_restart() -> None:
+    signer = restart(START + 600, clock=DUE)
+    signer.clock = lambda: DUE + 900
+    assert request_action(signer, DUE + 900, DUE + 61, speculative=False) is Reason.BELOW_WATERMARK
+    assert request_action(signer, DUE + 900, DUE + 62, speculative=False) is None
 
 
 def test_a_kept_journal_cannot_defer_an_attempt_that_began_during_the_downtime() -> None:

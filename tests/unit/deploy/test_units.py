@@ -51,9 +51,14 @@ def test_template_differs_from_its_unit_only_in_each_instances_user_and_paths(na
     def directives(unit: str) -> list[str]:
         return [line for line in (FOLDER / unit).read_text("utf-8").splitlines() if not line.startswith("#")]
 
-    own = ("Description=", "After=", "User=", "ExecStart=", "StateDirectory=", "RuntimeDirectory=")
+    own = ("Description=", "After=network", "User=", "ExecStart=", "StateDirectory=", "RuntimeDirectory=")
     for plain, template in zip(directives(f"{name}.service"), directives(f"{name}@.service"), strict=True):
         assert "%i" in template if plain.startswith(own) else template == plain
+
+
+@pytest.mark.parametrize("unit", [unit for unit in UNITS if "aggregator" not in unit])
+def test_a_node_with_a_journal_starts_after_the_clock_is_set(unit: str) -> None:
+    assert "After=time-sync.target" in (FOLDER / unit).read_text("utf-8").splitlines()
 
 
 @each_unit
