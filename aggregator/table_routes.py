@@ -4,6 +4,7 @@ The route needs no token: the tables are public, and readers verify each copy ag
 """
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
@@ -23,8 +24,14 @@ from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTime
 
 MISS_INTERVAL_S, MISS_BURST = 60.0, 10
 """Limits the lookups that read the chain and yield no table, because the node pays for its RPC requests."""
+RESERVED_SETS = 8
+"""Sets with a lower number have their own limit even before they are known to have a table."""
 MAX_WAITING = 8
 MAX_UINT32 = 2**32 - 1
+
+
+def _new_limits() -> defaultdict[int | None, TokenBucket]:
+    return defaultdict(lambda: TokenBucket(1 / MISS_INTERVAL_S, MISS_BURST, loop_time))
 
 
 @dataclass(slots=True)
@@ -38,10 +45,14 @@ class TableRoutes:
     _encoded: BoundedCache[TableId, bytes] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
     _lookup: asyncio.Lock = field(default_factory=asyncio.Lock)
     _addresses: dict[str, Address] = field(default_factory=dict)
-    _latest: BoundedCache[OperatorSetId, int] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
-    _misses: TokenBucket = field(
-        default_factory=lambda: TokenBucket(1 / MISS_INTERVAL_S, MISS_BURST, loop_time)
-    )
+    _latest: dict[OperatorSetId, int] = field(default_factory=dict)
+    """The latest known timestamp of each of the AVS's sets that has a table."""
+    _polls: defaultdict[int | None, TokenBucket] = field(default_factory=_new_limits)
+    """Limits the reads of a latest timestamp by set number. Unknown sets share the key None.
+
+    A client that uses up a set's limit thereby keeps `_latest` current, so other clients need no such read.
+    """
+    _failed_rebuilds: defaultdict[int | None, TokenBucket] = field(default_factory=_new_limits)
     _waiting: int = 0
 
     def handler(
@@ -80,29 +91,30 @@ class TableRoutes:
                 is_foreign = self._addresses.get("avs", operator_set.avs) != operator_set.avs
                 if is_foreign or timestamp < self._latest.get(operator_set, 0):
                     return None
-                self._reserve_miss()
-                if not await self._is_latest(operator_set, timestamp):
-                    return None
+                _, number = operator_set
+                if timestamp != self._latest.get(operator_set):
+                    has_own_limit = number < RESERVED_SETS or operator_set in self._latest
+                    _reserve(self._polls[number if has_own_limit else None])
+                    if not await self._is_latest(operator_set, timestamp):
+                        return None
+                _reserve(self._failed_rebuilds[number])
                 table = await self.chain.operator_table(operator_set, timestamp)
-                self._misses.refund(1)
+                self._failed_rebuilds[number].refund(1)
                 return table
         finally:
             self._waiting -= 1
-
-    def _reserve_miss(self) -> None:
-        if self._misses.time_until(1 / MISS_BURST) > 0:
-            raise web.HTTPTooManyRequests(text="Too many lookups have found no table: retry in a minute.")
-        self._misses.spend(1)
 
     async def _is_latest(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> bool:
         if await self._address("avs") != operator_set.avs or not any(
             verifier := await self._address("verifier")
         ):
             return False
-        (self._latest[operator_set],) = await self.chain.view(
+        (latest,) = await self.chain.view(
             load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", operator_set
         )
-        return self._latest[operator_set] == timestamp
+        if latest:
+            self._latest[operator_set] = latest
+        return bool(latest == timestamp)
 
     async def _address(self, name: str) -> Address:
         if name not in self._addresses:
@@ -110,6 +122,12 @@ class TableRoutes:
                 self.chain.machine, self.chain.state_machine, name
             )
         return self._addresses[name]
+
+
+def _reserve(limit: TokenBucket) -> None:
+    if limit.time_until(1 / MISS_BURST) > 0:
+        raise web.HTTPTooManyRequests(text="Too many lookups have found no table: retry in a minute.")
+    limit.spend(1)
 
 
 def _parse_table_id(request: web.Request) -> TableId:

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,7 +16,7 @@ from aiohttp.test_utils import TestServer
 from eth_abi.abi import encode
 from waiting import on_virtual_time
 
-from aggregator.table_routes import MISS_BURST, MISS_INTERVAL_S, TableRoutes
+from aggregator.table_routes import MISS_BURST, MISS_INTERVAL_S, RESERVED_SETS, TableRoutes
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.client import EvmChain
@@ -269,6 +269,27 @@ async def test_misses_cost_few_rpc_requests(number: int, timestamp: ReferenceTim
     assert rpc.request.await_count == 2 + lookups
     await asyncio.sleep(MISS_INTERVAL_S)
     assert await routes._copy((SET, TIME)) == encode_copy(TABLE)
+
+
+@pytest.mark.parametrize("numbers", [[1] * 30, range(2, 60)])
+@on_virtual_time
+async def test_a_flood_of_misses_does_not_block_the_latest_table(numbers: Iterable[int]) -> None:
+    rpc = Mock(url=Endpoint.url, request=AsyncMock(wraps=Endpoint(is_archive=True).request))
+    routes = TableRoutes(Endpoint.connect(rpc))
+    for number in numbers:
+        with pytest.raises(web.HTTPError):
+            await routes._copy((OperatorSetId(SET.avs, number), ReferenceTimestamp(TIME + 1)))
+    assert rpc.request.await_count <= 2 + RESERVED_SETS + MISS_BURST
+    assert await routes._copy((SET, TIME)) == encode_copy(TABLE)
+
+
+@on_virtual_time
+async def test_attempts_at_a_table_that_cannot_be_rebuilt_are_limited() -> None:
+    routes = TableRoutes(Endpoint().connect())
+    for expected in [*[web.HTTPServiceUnavailable] * MISS_BURST, web.HTTPTooManyRequests]:
+        with pytest.raises(expected):
+            await routes._copy((SET, TIME))
+        await asyncio.sleep(1)
 
 
 async def test_the_cache_survives_a_failover() -> None:
