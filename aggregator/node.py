@@ -43,6 +43,7 @@ from aggregator.stream_history import RETENTION_S
 from aggregator.stream_readers import StreamReaders
 from aggregator.stream_tables import StreamTables
 from aggregator.streams import SequenceNumberReader, Streams
+from aggregator.supervision import supervise
 from aggregator.table_needs import list_running_needs
 from aggregator.table_outlook import TableOutlook
 from aggregator.table_routes import TableRoutes
@@ -357,13 +358,14 @@ class AggregatorNode:
                 main_group.create_task(self.answers.receive_all(), name="answers"),
                 *(main_group.create_task(job.run(group), name=job.name) for job in self.jobs),
             )
+            advisory = {}
             if (streams := self.edges.streams) is not None and streams.tables.checks:
-                self.main_tasks += (
-                    main_group.create_task(streams.tables.run(), name="stream tables"),
-                    main_group.create_task(self.outlook.run(), name="table outlook"),
-                )
+                advisory = {"stream tables": streams.tables.run, "table outlook": self.outlook.run}
             if self.conflicts is not None:
-                self.main_tasks += (main_group.create_task(self.conflicts.run(), name="conflicts"),)
+                advisory["conflicts"] = self.conflicts.run
+            self.main_tasks += tuple(
+                main_group.create_task(supervise(name, task), name=name) for name, task in advisory.items()
+            )
             log.info(
                 "aggregator up",
                 address=str(self.turns.me),

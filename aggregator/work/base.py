@@ -13,12 +13,14 @@ from collections import Counter, deque
 from collections.abc import Coroutine, Hashable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from heapq import heapify, heappop, heappush
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 import structlog
 
 from aggregator.leader_rotation import LeaderRotation, RetryState, min_backoff_s
+from aggregator.supervision import supervise
 from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.logger import LogRateLimiter
@@ -27,7 +29,6 @@ from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 from hourglass.workflow.identifiers import BlockNumber
 
 MIN_WAIT_S, MAX_WAIT_S = 0.001, 60.0
-RESTART_DELAY_S = 5.0
 DEFAULT_RETRY_S = 1.0
 """Default retry delay for a work item that is still pending after it was processed."""
 
@@ -134,15 +135,13 @@ class Work(ABC, Generic[D]):
         Each item runs as a task in `group`, so that its transaction can finish during shutdown. After an unexpected
         exception, the loop restarts. Other job types are not affected.
         """
-        while True:
-            try:
-                async with asyncio.TaskGroup() as readers:
-                    for read in self.background_pollers():
-                        readers.create_task(read)
-                    await self._schedule_forever(group)
-            except* Exception:
-                log.exception("a kind of work failed and starts again", kind=self.name)
-            await asyncio.sleep(RESTART_DELAY_S)
+        await supervise(self.name, partial(self._poll_and_schedule, group))
+
+    async def _poll_and_schedule(self, group: asyncio.TaskGroup) -> None:
+        async with asyncio.TaskGroup() as readers:
+            for read in self.background_pollers():
+                readers.create_task(read)
+            await self._schedule_forever(group)
 
     async def _schedule_forever(self, group: asyncio.TaskGroup) -> None:
         while True:

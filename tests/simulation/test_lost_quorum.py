@@ -16,7 +16,7 @@ from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.acceptance import TableId
-from hourglass.errors import RevertedError
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartRejection
 from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.metrics import schedule_metric_families
@@ -238,6 +238,24 @@ def test_a_rejected_renewal_exports_its_cause(monkeypatch: pytest.MonkeyPatch) -
     assert [each.labels for each in due.samples if each.value] == [
         {"state": "failing", "reason": "daily_limit"}
     ]
+
+
+def test_a_renewal_that_cannot_be_sent_counts_as_failing_during_retries() -> None:
+    failing = []
+
+    async def script(run: Run) -> None:
+        await change_operators(run, removed=2, stopped=2)
+        (job,) = (job for job in run.node.jobs if isinstance(job, RenewalWork))
+
+        async def fail(call: object) -> None:
+            due = next(schedule_metric_families(None, job.pending_items()))
+            failing.append([sample.labels for sample in due.samples if sample.value])
+            raise ChainError(Reason.CHAIN_UNREACHABLE)
+
+        job.send = fail
+
+    simulate(keeper(list, is_scheduled=True), 130, script)
+    assert failing[:2] == [[], [{"state": "failing", "reason": "transaction"}]]
 
 
 def test_a_lost_race_pauses_only_that_schedules_renewals(monkeypatch: pytest.MonkeyPatch) -> None:

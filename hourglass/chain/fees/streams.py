@@ -27,7 +27,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     ReferenceTimestamp,
 )
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.series import interval_of
 
 DEFAULT_PERIOD_S = 6 * 3_600
 DEFAULT_WINDOW_S = 3_600
@@ -66,7 +66,7 @@ class StreamRate:
         price = attempts = 0
         for phase in definition.phases:
             if phase.is_stream:
-                interval_s = decode_continuous_metadata(phase.metadata).interval_s
+                interval_s = interval_of(phase)
                 attempts += (count := max(phase.options.max_attempts, 1))
                 price += -(-phase.timeout_s // interval_s) * count * self.tick_price(interval_s)
         if not price:

@@ -226,11 +226,13 @@ async def list_(
         *await account.schedules.list_timed_overviews(),
         *await account.schedules.list_event_overviews(),
     )
-    shown_schedules = [
-        await account.schedules.refine_forecast(overview)
-        for overview in overviews
-        if all or (overview.owner == account.address and schedule_state(overview) != "ended")
-    ]
+    shown_schedules = await account.schedules.refine_forecasts(
+        [
+            overview
+            for overview in overviews
+            if all or (overview.owner == account.address and schedule_state(overview) != "ended")
+        ]
+    )
     now = (await account.chain.head()).timestamp
     rows = [schedule_row(await account.schedules.add_trigger_names(overview)) for overview in shown_schedules]
     empty_message = "There is no schedule yet: create one with `hourglass schedule create`."

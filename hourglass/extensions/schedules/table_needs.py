@@ -5,10 +5,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+import structlog
+
 from aggregator.sources.phases import PhaseSource
 from aggregator.table_outlook import TableNeed, needs_to_start
 from hourglass.chain.loop_time import loop_time
 from hourglass.extensions.schedules.contracts.listing import serving_priority
+from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.workflow.identifiers import Address
@@ -17,11 +20,16 @@ MAX_READS_PER_POLL = 50
 """The most workflows that one poll reads. The next poll continues with the rest."""
 WORKFLOW_TTL_S = 86_400.0
 """Seconds after which a workflow is read again, in case of a reorg or a lagging endpoint."""
+RETRY_S = 60.0
+"""Seconds after which a workflow that was missing or unreadable is read again."""
+
+log = structlog.get_logger(__name__)
 
 
 class _Known(NamedTuple):
     registrations: int
     """The number of versions with the workflow's name when it was read. A release changes the number."""
+    read_at: float
     expires_at: float
     needs: list[TableNeed]
 
@@ -35,11 +43,14 @@ class ScheduleNeeds:
     _known: dict[tuple[Address, str], _Known] = field(default_factory=dict)
 
     async def list_needs(self) -> list[TableNeed]:
-        """Return the needs of the creators' active, funded schedules. Raises ChainError."""
+        """Return the needs of the creators' active, funded schedules. A failed read keeps the previous needs."""
         scheduled = dict.fromkeys(
             (overview.creator, overview.workflow)
             for overview in sorted(self.overviews(), key=serving_priority)
-            if overview.is_creator_owned and is_active(overview) and overview.balance_wei
+            if overview.is_creator_owned
+            and overview.is_registered
+            and is_active(overview)
+            and overview.balance_wei
         )
         known = self._known = {key: self._known[key] for key in scheduled if key in self._known}
         counts = Counter(self.source.history.names.values())
@@ -50,9 +61,14 @@ class ScheduleNeeds:
             or known[key].registrations != counts[key[1]]
             or known[key].expires_at < loop_time()
         ]
-        for creator, name in outdated[:MAX_READS_PER_POLL]:
-            if workflow := await self.source.chain.latest_workflow(creator, name):
-                known[creator, name] = _Known(
-                    counts[name], loop_time() + WORKFLOW_TTL_S, list(needs_to_start(workflow))
-                )
+        # Unreadable workflows must not use up every poll's reads.
+        outdated.sort(key=lambda key: known[key].read_at if key in known else float("-inf"))
+        for key in outdated[:MAX_READS_PER_POLL]:
+            needs, ttl_s = known[key].needs if key in known else [], RETRY_S
+            try:
+                if workflow := await self.source.chain.latest_workflow(*key):
+                    needs, ttl_s = list(needs_to_start(workflow)), WORKFLOW_TTL_S
+            except FORECAST_ERRORS as error:
+                log.info("a scheduled workflow could not be read", creator=str(key[0]), detail=str(error))
+            known[key] = _Known(counts[key[1]], loop_time(), loop_time() + ttl_s, needs)
         return [need for entry in known.values() for need in entry.needs]

@@ -15,7 +15,7 @@ from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.series import interval_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,9 +68,7 @@ class StreamBill:
                 if progress.ticks:
                     table = await chain.operator_table(view.operator_set, progress.reference_timestamp)
                     streams.append(SettledStream(stream, phase.name, progress, table))
-        interval_s = min(
-            decode_continuous_metadata(phase.metadata).interval_s for phase in phases if phase.is_stream
-        )
+        interval_s = min(interval_of(phase) for phase in phases if phase.is_stream)
         period_s = bill.rate.period_ticks(interval_s) * interval_s
         currency = await read_currency(chain, await meter.token(bill))
         return cls(execution, meter, bill, currency, tuple(streams), period_s)

@@ -40,6 +40,7 @@ from hourglass.extensions.schedules.contracts.listing import (
 )
 from hourglass.extensions.schedules.contracts.lists import ContractLists
 from hourglass.extensions.schedules.contracts.overviews import (
+    FORECAST_ERRORS,
     NEVER,
     apply_funding,
     decode_event_overview,
@@ -352,6 +353,16 @@ class EvmSchedules(LogBasedSchedules):
     async def refine_forecast(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Add `lasts_until` and the other fields that depend on fees. The lists omit them, to save requests."""
         return apply_funding(overview, await self.read_funding(overview))
+
+    async def refine_forecasts(self, overviews: Sequence[ScheduleOverview]) -> list[ScheduleOverview]:
+        """Refine a list of schedules. A schedule whose forecast fails is logged, and returned without one."""
+        refined = list(overviews)
+        for index, overview in enumerate(overviews):
+            try:
+                refined[index] = await self.refine_forecast(overview)
+            except FORECAST_ERRORS as error:
+                log.warning("a schedule has no forecast", schedule=str(overview.schedule), detail=str(error))
+        return refined
 
     async def add_trigger_names(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Add the names of the workflow and phase whose results trigger the schedule."""

@@ -3,6 +3,8 @@
 from dataclasses import replace
 from typing import Any
 
+from hourglass.chain.decoding import DECODING_ERRORS
+from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import START_GAS, Funding, Usage, forecast_depletion
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
@@ -12,6 +14,8 @@ from hourglass.workflow.schedules import RecentSpending
 NEVER = 2**40 - 1
 MIN_START_GAS = 100_000
 """The minimum gas that a schedule needs to start an execution."""
+FORECAST_ERRORS = (ChainError, *DECODING_ERRORS)
+"""The failures that an author's definition or terms can cause. They must cost only that author's forecast."""
 
 
 def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:

@@ -6,10 +6,9 @@ from typing import NamedTuple
 
 import structlog
 
-from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.listing import serving_priority
-from hourglass.extensions.schedules.contracts.overviews import apply_funding
+from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS, apply_funding
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Schedules
 from hourglass.extensions.schedules.contracts.status import is_active, is_deposit_low
 from hourglass.workflow.identifiers import Address
@@ -35,11 +34,22 @@ class Forecasts:
 
     schedules: Schedules
     _readings: dict[Address, _Reading] = field(default_factory=dict)
+    _applied: dict[Address, tuple[ScheduleOverview, ScheduleOverview]] = field(default_factory=dict)
+    """Each schedule's last overview, without and with the forecast from its current reading."""
 
     def apply(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Return the overview with its forecast, if the schedule's funding has been read."""
-        reading = self._readings.get(overview.schedule)
-        return apply_funding(overview, None if reading is None else reading.funding)
+        schedule = overview.schedule
+        if (reading := self._readings.get(schedule)) is None:
+            return overview
+        if schedule not in self._applied or self._applied[schedule][0] is not overview:
+            try:
+                self._applied[schedule] = overview, apply_funding(overview, reading.funding)
+            except FORECAST_ERRORS as error:
+                log.warning("a schedule has no forecast", schedule=str(schedule), detail=str(error))
+                self._readings[schedule] = reading._replace(funding=None)
+                return overview
+        return self._applied[schedule][1]
 
     async def refresh(self, overviews: Iterable[ScheduleOverview], now: float) -> None:
         """Read a few outdated schedules, and forget those that are no longer served. `now` is the event loop time."""
@@ -49,19 +59,21 @@ class Forecasts:
             if overview.usage is not None and overview.is_registered and is_active(overview)
         }
         self._readings = {address: known for address, known in self._readings.items() if address in served}
+        self._applied = {address: known for address, known in self._applied.items() if address in served}
         outdated = [overview for overview in served.values() if self._is_outdated(overview, now)]
         outdated.sort(key=lambda overview: (not overview.is_creator_owned, self._reading(overview).at))
         for overview in outdated[:MAX_READS_PER_REFRESH]:
             try:
                 reading = _Reading(now, overview.balance_wei, await self.schedules.read_funding(overview))
-            except ChainError as error:
+            except FORECAST_ERRORS as error:
                 log.info(
                     "a schedule's fees could not be read",
                     schedule=str(overview.schedule),
-                    detail=error.detail,
+                    detail=str(error),
                 )
                 reading = _Reading(now, None, self._reading(overview).funding)
             self._readings[overview.schedule] = reading
+            self._applied.pop(overview.schedule, None)
 
     def _reading(self, overview: ScheduleOverview) -> _Reading:
         return self._readings.get(overview.schedule, _Reading(float("-inf"), None, None))

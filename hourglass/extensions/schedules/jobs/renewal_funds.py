@@ -12,7 +12,7 @@ from typing import NamedTuple
 import structlog
 
 from hourglass.chain.port import Chain
-from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS
 from hourglass.extensions.schedules.contracts.renewals import RENEWAL_GAS, RenewalAccounts
 from hourglass.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX_READS_PER_REFRESH, MIN_AGE_S
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -86,8 +86,8 @@ class RenewalFunds:
             try:
                 low = await self._read(creator, by_creator[creator])
                 age_s = LOW_DEPOSIT_AGE_S if low else MAX_AGE_S
-            except ChainError as error:
-                log.info("a renewal account could not be read", creator=str(creator), detail=error.detail)
+            except FORECAST_ERRORS as error:
+                log.info("a renewal account could not be read", creator=str(creator), detail=str(error))
                 low, age_s = readings[creator].low, MIN_AGE_S
             readings[creator] = readings[creator]._replace(due_at=now + age_s, low=low)
 

@@ -18,6 +18,7 @@ from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
 from aggregator.stream_tables import CHECK_INTERVAL_S, StreamTables
 from aggregator.streams import StreamKey
+from aggregator.supervision import supervise
 from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from hourglass.certificate.certification import AnyTable
@@ -91,7 +92,7 @@ class DueRenewal:
     progress: RetryState
     is_sent_here: bool = False
     obstacle: str = ""
-    """Why the last try was rejected, as a metric's label. Empty if it was not."""
+    """Why the last try failed, as a metric's label. Empty if it did not."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -121,7 +122,7 @@ class RenewalWork(Work[DueRenewal]):
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the tasks that keep `due` and `funds` up to date."""
-        return self._scan_forever(), self.funds.poll_forever()
+        return self._scan_forever(), supervise("renewal funds", self.funds.poll_forever)
 
     async def _scan_forever(self) -> None:
         while True:
@@ -348,9 +349,9 @@ class RenewalWork(Work[DueRenewal]):
     async def process_item(self, item: DueRenewal) -> None:
         """Simulate the renewal, and send it if the simulation succeeds."""
         ready = await self._prepare(item)
-        item.obstacle = ""
         if isinstance(ready, StartRejection):
             if ready.is_over:  # Another aggregator was faster.
+                item.obstacle = ""
                 item.progress.mark_done(self.now)
                 return
             item.obstacle = name_obstacle(ready)
@@ -361,17 +362,19 @@ class RenewalWork(Work[DueRenewal]):
         if self.stopping.is_set():
             return
         if item.stream.starter is not None and any(map(self._is_about_to_act, item.executions)):
+            item.obstacle = ""
             item.progress.record_rejection(self.now, "A restart would discard an alarm.")
             return
         try:
             receipt = await self.send(ready)
-        except RevertedError as error:
-            if error.was_mined and error.error_name != "NoNewerTable":
+        except ChainError as error:
+            item.obstacle = "transaction"
+            if isinstance(error, RevertedError) and error.was_mined and error.error_name != "NoNewerTable":
                 # A lost race must not delay the creator's other streams.
                 schedule = item.stream.starter if error.error_name == "NotWatching" else None
                 self._paused_until[schedule or item.stream.creator] = self.now + REVERT_BACKOFF_S
             raise
-        item.is_sent_here = True
+        item.is_sent_here, item.obstacle = True, ""
         item.progress.mark_done(self.now)
         log.info("renewed a stream", gas_used=receipt.gas_used, **self.log_fields(item))
 

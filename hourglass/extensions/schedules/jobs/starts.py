@@ -18,6 +18,7 @@ import structlog
 
 from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, AddressBackoff, retry_forever
 from aggregator.session_driver import SendCall
+from aggregator.supervision import supervise
 from aggregator.work.base import Work
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.block_time import BlockSpan
@@ -212,7 +213,7 @@ class StartWork(Work[DueStart]):
             self._poll_timed_schedules(is_own=True),
             self._poll_timed_schedules(is_own=False),
             self._events.run(),
-            self._refresh_forecasts(),
+            supervise("forecasts", self._refresh_forecasts),
         )
 
     async def _refresh_forecasts(self) -> None:

@@ -20,7 +20,7 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, Round, Tick
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.series import interval_of
 from hourglass.workflow.streams import COUNT_BYTES, FINAL_MARGIN_S, HEADER_BYTES, StreamFormat
 
 NOTICE_S = 30
@@ -116,7 +116,7 @@ class MeterCall:
         return Period(before.last_tick + 1, last_tick, ticks, self.call.sender, ())
 
     def _begin(self, stream: StreamId, phase: PhaseDefinition, table: AnyTable) -> Progress:
-        fees, interval_s = self.call.fees, decode_continuous_metadata(phase.metadata).interval_s
+        fees, interval_s = self.call.fees, interval_of(phase)
         price = fees.bills[stream.execution].rate.tick_price(interval_s)
         per_tick = price - fees.protocol_share(price)
         return Progress(table.reference_timestamp, len(table.operators), interval_s, 0, 0, 0, per_tick)

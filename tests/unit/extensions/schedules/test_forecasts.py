@@ -1,15 +1,20 @@
 """An aggregator reads a schedule's fees and refunds rarely, but soon enough for the alert."""
 
+import asyncio
 from dataclasses import replace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
+import pytest
 from simulation.keeper_network import keeper
+from waiting import on_virtual_time
 
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import Funding, Usage
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import is_deposit_low
 from hourglass.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX_READS_PER_REFRESH, Forecasts
+from hourglass.extensions.schedules.table_needs import MAX_READS_PER_POLL, RETRY_S, ScheduleNeeds
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import RecentSpending, build_schedule
@@ -36,3 +41,47 @@ async def test_third_parties_schedules_cost_few_reads_and_come_last() -> None:
     await Forecasts(AsyncMock(read_funding=read)).refresh([*others, SCHEDULE], 0)
     assert read.await_count == MAX_READS_PER_REFRESH
     read.assert_any_await(SCHEDULE)
+
+
+async def test_a_forecast_is_computed_again_only_for_a_new_overview() -> None:
+    forecasts = Forecasts(AsyncMock(read_funding=AsyncMock(return_value=FUNDING)))
+    await forecasts.refresh([SCHEDULE], 0)
+    assert forecasts.apply(SCHEDULE) is forecasts.apply(SCHEDULE)
+    assert not is_deposit_low(forecasts.apply(replace(SCHEDULE, balance_wei=1_000)), NOW)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        ChainError(Reason.ENDPOINT_REFUSED),
+        ValueError(),
+        replace(FUNDING, fee_wei=10**400, credit_wei=10**401),
+    ],
+)
+async def test_a_failed_forecast_affects_no_other_schedule(
+    fault: object, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(EvmSchedules, "read_funding", AsyncMock(side_effect=[fault, FUNDING] * 2))
+    schedules, overviews = EvmSchedules(Mock(), OWNER), [replace(SCHEDULE, schedule=OWNER), SCHEDULE]
+    forecasts = Forecasts(schedules)
+    await forecasts.refresh(overviews, 0)
+    for listed in (map(forecasts.apply, overviews), await schedules.refine_forecasts(overviews)):
+        assert [overview.lasts_until for overview in listed] == [None, NOW]
+
+
+@pytest.mark.parametrize("fault", [ChainError(Reason.ENDPOINT_REFUSED), ValueError(), None])
+@on_virtual_time
+async def test_unreadable_workflows_do_not_hide_the_table_needs_of_others(fault: Exception | None) -> None:
+    async def read(creator: Address, name: str) -> Mock | None:
+        if name == SCHEDULE.workflow:
+            return Mock(definition=FUNDING.definition)
+        if fault:
+            raise fault
+        return None
+
+    others = [replace(SCHEDULE, workflow=str(number)) for number in range(MAX_READS_PER_POLL)]
+    source = Mock(history=Mock(names={}), chain=Mock(latest_workflow=read))
+    needs = ScheduleNeeds(source, lambda: [*others, SCHEDULE])
+    await needs.list_needs()
+    await asyncio.sleep(2 * RETRY_S)
+    assert len(await needs.list_needs()) == len(FUNDING.definition.phases)
