@@ -5,6 +5,7 @@ fees, on a local chain with the real contracts. The aggregator has the jobs and 
 
 Ticks cause no requests in an aggregator, so the monitors tick rarely. A short fee period puts no settlement into the
 first of two equal windows, and one into the second. The difference counts at the template's real rate of settlements.
+Forecasts are refreshed too rarely for a window, so one refresh is measured afterwards and counts at its real rate.
 """
 
 import asyncio
@@ -38,6 +39,9 @@ from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.nodes.aggregator import open_contracts
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.devtools.bench.template_service import DEPOSIT_WEI, FEES, create_schedule
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.jobs import forecasts
+from hourglass.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
@@ -62,6 +66,8 @@ TEMPLATE = "security-monitor"
 INTERVAL_OPTION = re.compile(r'interval="(\d+)s"')
 WARM_UP_S = 1_800
 """Time for all monitors to start, and for the rechecks of their starts to end."""
+STATE_BLOCKS = 128
+"""The history of a pruned node. With every block's state, 500 monitors would take over 50 GB of disk."""
 BLOCK_GAS = 10**9
 TIMEOUT_S = 120
 
@@ -70,6 +76,11 @@ async def measure(counts: Sequence[int], hours: int) -> list[dict[str, Any]]:
     """Return a row for each number of monitors. Each of the two windows lasts for `hours`."""
     set_up_logs(logging.ERROR)
     return [await _measure(count, hours * 3_600) for count in sorted(counts)]
+
+
+def _warm_up_s(count: int) -> int:
+    """Return the time until the steady state, in which every schedule has its forecast."""
+    return WARM_UP_S + round(count // forecasts.MAX_READS_PER_REFRESH * LIST_REFRESH_S)
 
 
 def _settlements_per_day() -> float:
@@ -81,11 +92,11 @@ def _settlements_per_day() -> float:
 
 
 async def _measure(count: int, seconds: int) -> dict[str, Any]:
-    async with Anvil.start() as anvil:
+    async with Anvil.start(extra_arguments=("--prune-history", str(STATE_BLOCKS))) as anvil:
         aggregator, operator = anvil.accounts[1], anvil.accounts[-1]
         registration = OperatorRegistration(operator.address, KEYS[0], {SET: (1,)})
         fees = FEES.model_copy(
-            update={"stream_fee_per_tick": 0, "stream_period_s": WARM_UP_S + seconds * 3 // 2}
+            update={"stream_fee_per_tick": 0, "stream_period_s": _warm_up_s(count) + seconds * 3 // 2}
         )
         deployed = await deploy_local(anvil, [registration], [aggregator.address], with_fees=fees)
         await anvil.fund(deployed.admin.address, 2 * count * DEPOSIT_WEI)
@@ -156,10 +167,10 @@ class _Nodes:
         serving = aggregator_node.run(
             config, chain, MemoryBus(hub), self.aggregator, ready.append, contracts, extensions=extensions
         )
-        with patch("time.time", lambda: self.epoch + loop_time()):
+        with patch("time.time", lambda: self.epoch + loop_time()), patch.object(forecasts, "MAX_AGE_S", inf):
             async with asyncio.TaskGroup() as group:
                 tasks = [group.create_task(job) for job in (self._mine(), serving, self._run_agent(hub))]
-                await asyncio.sleep(WARM_UP_S)
+                await asyncio.sleep(_warm_up_s(len(self.workflows)))
                 before, sent = endpoint.requests, await self._count_transactions()
                 await asyncio.sleep(seconds)
                 polling = endpoint.requests - before
@@ -168,7 +179,10 @@ class _Nodes:
                 states = [stream["health"]["state"] for stream in ready[0].report.streams()]
                 for task in tasks:
                     task.cancel()
-        per_day = round(polling * DAY_S / seconds + settling * _settlements_per_day())
+        forecasting = (
+            len(self.workflows) * await self._count_forecast_requests() * DAY_S / forecasts.MAX_AGE_S
+        )
+        per_day = round(polling * DAY_S / seconds + settling * _settlements_per_day() + forecasting)
         return {
             "monitors": len(self.workflows),
             "running": states.count("running"),
@@ -181,6 +195,14 @@ class _Nodes:
 
     def _connect(self) -> _BlockingEndpoint:
         return _BlockingEndpoint(self.chain.rpc.url, self.connection)
+
+    async def _count_forecast_requests(self) -> int:
+        endpoint = self._connect()
+        schedules = EvmSchedules(replace(self.chain, rpc=endpoint), Address.parse(self.settings["schedules"]))
+        overview, *_ = await schedules.list_served_schedules(for_events=False)
+        before = endpoint.requests
+        await schedules.read_funding(overview)
+        return endpoint.requests - before
 
     async def _count_transactions(self) -> int:
         account = str(self.aggregator.address)
