@@ -5,7 +5,7 @@ The production list is in `hourglass/extensions/registry.py`. `tests/toy_extensi
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -32,7 +32,10 @@ from hourglass.chain.past_events import EventContract
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+
+TrustCheck = Callable[[RegisteredWorkflow, RegisteredWorkflow], Awaitable[bool]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +68,8 @@ class NodeCore:
     """An event that is set at shutdown, when the node must stop sending new transactions."""
     delivery_checks: list[Callable[[ExecutionId], bool]] = field(default_factory=list)
     """Functions that return True while an execution's result may be on its way to a consumer on the source chain."""
+    trust_checks: list[TrustCheck] = field(default_factory=list)
+    """Functions that take a running version and its successor, and return False if a consumer distrusts the latter."""
 
 
 class Job(EventSubscriber, Protocol):

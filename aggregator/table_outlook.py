@@ -12,7 +12,7 @@ import structlog
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.metrics import STALE, TABLE_DUE, TABLE_REJECTED
-from hourglass.certificate.table_rule import TableFacts, TableLimits, TableVerdict, judge_table
+from hourglass.certificate.table_rule import TableFacts, TableFault, TableLimits, TableVerdict, judge_table
 from hourglass.chain.tables.acceptance import LATEST, TableCheck, TableId
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, HourglassError
@@ -40,6 +40,8 @@ class TableNeed(NamedTuple):
     """The feed's chain. None for a phase, to which the state machine's limit applies too."""
     stops_at: int | None = None
     """The time at which the table of a running execution expires, if that is before the execution ends."""
+    is_idle: bool = False
+    """True for a schedule without a stream that a quorum serves. Any creator can add one without paying a fee."""
 
 
 class _Forecast(NamedTuple):
@@ -123,6 +125,10 @@ class TableOutlook:
             if need.chain_id is None and facts.receiver is not None:
                 limits = replace(limits, max_age_s=facts.receiver.max_age_s)
             verdict = judge_table(facts, limits)
+            due_at = facts.overdue_at or facts.latest
+            if need.is_idle and verdict.valid_until is not None and verdict.valid_until < due_at:
+                # Even punctual tables cannot cover this timeout, so it would keep the whole set's alerts firing.
+                verdict = judge_table(facts, replace(limits, needed_s=0))
             stops_at = _earliest((verdict.valid_until, need.stops_at))
             yield _Forecast(need.subject, chain_id, facts, verdict, stops_at)
 
@@ -143,13 +149,23 @@ class TableOutlook:
         )
 
     def warnings(self) -> list[HourglassError]:
-        """Return the most urgent problem of each operator set that has one."""
-        return list(filter(None, map(self._find_problem, self._forecasts)))
+        """Return the most urgent problem of each operator set. A lack of stake can last, so it is listed separately."""
+        return [
+            problem
+            for operator_set in self._forecasts
+            for lacks_stake in (True, False)
+            if (problem := self._find_problem(operator_set, lacks_stake))
+        ]
 
-    def _find_problem(self, operator_set: str) -> HourglassError | None:
+    def _find_problem(self, operator_set: str, lacks_stake: bool) -> HourglassError | None:
         """Return what rejects a set's latest table, or else what stops first if no table is expected in time."""
         forecasts = sorted(
-            self._forecasts.get(operator_set, ()), key=lambda found: found.stops_at or float("inf")
+            (
+                found
+                for found in self._forecasts[operator_set]
+                if (found.verdict.fault is TableFault.TOO_LITTLE_STAKE) == lacks_stake
+            ),
+            key=lambda found: found.stops_at or float("inf"),
         )
         for subject, chain_id, _, verdict, _ in forecasts:
             if not verdict.is_accepted:

@@ -20,7 +20,7 @@ from simulation.timed_network import (
 from aggregator import node as aggregator_node
 from aggregator.table_outlook import POLL_INTERVAL_S
 from hourglass import Consumer, Context, Workflow, moved_by
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.consumers import set_consumer_call
@@ -41,6 +41,7 @@ from hourglass.testing.memory_settings import aggregator_settings
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import build_schedule
 
 ADMIN, FEED = account_of("admin"), Address(b"\xfe" * 20)
 LIMITS, STALENESS_S = SpendingLimits(2**63, 2**63), 12 * DAY_S + 13 * HOUR_S
@@ -162,6 +163,40 @@ def test_an_idle_schedule_is_warned_of_a_missed_table_and_resumes_with_the_next(
             service.publish_table()
             assert await service.alerts_at() == set()
             assert len(service.state.executions) == before + 1
+
+    run_simulated(main, 0)
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"timeout": "7d"}, []),
+        ({"timeout": "6d"}, []),
+        ({"timeout": "1h", "required_stake": 100}, [Reason.REQUIRED_STAKE_NOT_MET]),
+    ],
+)
+def test_a_schedule_that_punctual_tables_cannot_serve_hides_no_late_table(
+    options: dict[str, Any], expected: list[Reason]
+) -> None:
+    rare, demanding = Workflow("rare"), Workflow("demanding")
+    rare.immediate(operator_set=1, threshold="66.67%", timeout="3d")(price)
+    demanding.immediate(operator_set=1, threshold="66.67%", **options)(price)
+
+    async def main() -> None:
+        async with run_service(rare) as service:
+            ledger, lasting = service.network.ledger, {f"{REJECTED} {reason.code}" for reason in expected}
+            (rare_id,) = service.state.workflows
+            ledger.send(RegisterWorkflow(demanding.compile()), ADMIN)
+            timing = replace(build_schedule("10d"), first_at=ledger.head.timestamp + 30 * DAY_S)
+            for name in ("demanding", "rare"):
+                terms = timing, LIMITS, ledger.head.timestamp, 2**60
+                ledger.send(build_create_call(SCHEDULES, ADMIN.address, name, *terms), ADMIN)
+            service.publish_table(stake=99)
+            assert await service.alerts_at(7 * DAY_S) == lasting
+            assert await service.alerts_at(8 * DAY_S) == {OVERDUE, GOING_STALE, *lasting}
+            warnings = service.node.report.warnings()
+            assert [warning.reason for warning in warnings] == [*expected, Reason.TABLE_OVERDUE]
+            assert rare_id.hex() in warnings[-1].detail
 
     run_simulated(main, 0)
 

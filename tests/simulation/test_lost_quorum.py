@@ -3,15 +3,16 @@
 import asyncio
 from dataclasses import replace
 from functools import partial
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
-from simulation.keeper_network import QUORUM, Run, keeper, now, simulate
+from simulation.keeper_network import CONSUMER, POOL, QUORUM, Run, keeper, now, simulate
 from simulation.unequal_network import SET
 
 from agent.signer.signer import OperatorKeys
 from aggregator import node as aggregator_node
 from hourglass import Context, Workflow
+from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.codec import load_contract
@@ -22,6 +23,7 @@ from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.metrics import schedule_metric_families
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import describe_problems
+from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_account_address
@@ -73,6 +75,28 @@ def test_a_table_that_would_not_help_costs_no_restart(removed: int, stopped: int
     workflow = keeper(list, is_scheduled=True)
     run = simulate(workflow, 110, lambda run: change_operators(run, removed=removed, stopped=stopped))
     assert statuses(run) == ["RUNNING"]
+
+
+@pytest.mark.parametrize(
+    ("is_trusted", "stopped", "expected"),
+    [(False, 0, "RUNNING"), (True, 0, "CANCELLED"), (False, 2, "CANCELLED")],
+)
+def test_a_working_watcher_moves_only_to_a_trusted_version(
+    is_trusted: bool, stopped: int, expected: str
+) -> None:
+    latest = keeper(list, timeout="2h").compile()
+
+    async def script(run: Run) -> None:
+        ledger = run.network.ledger
+        policy = Mock(call=lambda data: (is_trusted or data[4:] != definition_hash(latest)).to_bytes(32))
+        ledger.contracts = {
+            **build_mock_contracts({CONSUMER: {"policy()(address)": str(POOL)}}),
+            POOL: policy,
+        }
+        await change_operators(run, removed=2, stopped=stopped)
+        ledger.send(RegisterWorkflow(latest), run.network.admin)
+
+    assert statuses(simulate(keeper(list, is_scheduled=True), 130, script))[0] == expected
 
 
 def test_a_stalled_stream_is_replaced_by_the_renewal_account_and_its_alert_ends() -> None:

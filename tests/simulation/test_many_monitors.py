@@ -109,6 +109,20 @@ def test_an_aggregator_makes_only_shared_requests_for_a_scheduled_monitor(overla
     simulate(monitor, 0, script)
 
 
+@pytest.mark.parametrize("view", [{"notBefore()(uint64)": 2**40}, {"policy()(address)": str(POOL)}])
+def test_a_view_that_fails_in_a_batch_is_read_alone(view: dict[str, Any]) -> None:
+    async def script(run: Run) -> None:
+        contracts = {CONSUMER: view, POOL: {"isTrusted(bytes32)(bool)": False}}
+        run.network.ledger.contracts = build_mock_contracts(contracts)
+        chain = run.network.aggregator.chain
+        with patch.object(type(chain), "call_views", side_effect=lambda calls: [None] * len(calls)) as batch:
+            await asyncio.sleep(3 * CHECK_INTERVAL_S + 10)
+        batch.assert_awaited()
+        assert run.node.report.streams()[0]["health"].get("disarmed_on") == [chain.chain_id]
+
+    simulate(keeper(list, interval="1m", timeout="1d"), 0, script)
+
+
 @pytest.mark.soak
 @pytest.mark.processes
 @pytest.mark.timeout(1_800)

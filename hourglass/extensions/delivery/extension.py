@@ -91,6 +91,7 @@ class DeliveryExtension(Extension):
                 self._checks.append(
                     _build_check_job(core, job, destination.sender.chain, destination.deliveries.address)
                 )
+        core.trust_checks.extend(check.trusts_successor for check in self._checks)
         for feeds in self._feeds:
             core.streams.certified_for(feeds.chain.chain_id).connect(feeds.on_value_certified)
 

@@ -50,7 +50,8 @@ class SchedulesExtension(Extension):
             else (_build_renewal_job(core, renewals, self._starts),)
         )
         if (starts := self._starts) is not None:
-            core.outlook.sources.append(ScheduleNeeds(core.source, lambda: starts.overview).list_needs)
+            needs = ScheduleNeeds(core.source, lambda: starts.overview, starts.find_streaming)
+            core.outlook.sources.append(needs.list_needs)
 
     def jobs(self) -> Sequence[Job]:
         """Return the payment job, the start job and the renewal job."""
@@ -88,6 +89,7 @@ def _build_renewal_job(core: NodeCore, renewals: RenewalAccounts, starts: StartW
         renewals=renewals,
         funds=RenewalFunds(renewals, core.source.chain),
         is_timed_schedule=lambda address: address in starts.timed,
+        trust_checks=core.trust_checks,
         phases=core.phases,
         source=core.source,
         tables=core.streams.tables,

@@ -1,7 +1,7 @@
 """Lists what schedules need of operator tables, so that an idle schedule is known to be able to start."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -40,6 +40,8 @@ class ScheduleNeeds:
 
     source: PhaseSource
     overviews: Callable[[], Iterable[ScheduleOverview]]
+    find_streaming: Callable[[], Container[Address]] = frozenset
+    """Returns the schedules with a stream that a quorum serves."""
     _known: dict[tuple[Address, str], _Known] = field(default_factory=dict)
 
     async def list_needs(self) -> list[TableNeed]:
@@ -51,6 +53,7 @@ class ScheduleNeeds:
             and overview.is_registered
             and is_active(overview)
             and overview.balance_wei
+            and overview.can_pay
         )
         known = self._known = {key: self._known[key] for key in scheduled if key in self._known}
         counts = Counter(self.source.history.names.values())
@@ -71,4 +74,8 @@ class ScheduleNeeds:
             except FORECAST_ERRORS as error:
                 log.info("a scheduled workflow could not be read", creator=str(key[0]), detail=str(error))
             known[key] = _Known(counts[key[1]], loop_time(), loop_time() + ttl_s, needs)
-        return [need for entry in known.values() for need in entry.needs]
+        streaming = self.find_streaming()
+        served = {(each.creator, each.workflow) for each in self.overviews() if each.schedule in streaming}
+        return [
+            need._replace(is_idle=key not in served) for key, entry in known.items() for need in entry.needs
+        ]

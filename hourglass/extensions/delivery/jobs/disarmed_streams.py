@@ -22,10 +22,13 @@ from hourglass.chain.view_batches import MAX_VIEWS, ViewCall
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Deliveries, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex
 
 CHECK_INTERVAL_S = 60.0
 """Seconds between two checks. A check takes one request per 100 consumers and policies."""
+MISSING_VIEW_TTL_S = 3_600.0
+"""Seconds after which a view that a contract lacked is called outside a batch again."""
 
 log = structlog.get_logger(__name__)
 
@@ -53,6 +56,8 @@ class DisarmedStreamWork(Work[Any]):
     _polled: dict[ViewCall, None] = field(default_factory=dict)
     """The views that the current round has needed. The next round reads these views in batches."""
     _prefetched: dict[ViewCall, bytes | None] = field(default_factory=dict)
+    _missing_until: dict[ViewCall, float] = field(default_factory=dict)
+    """The views that also failed alone. A batch cannot tell a missing view from one that needs more gas."""
 
     def pending_items(self) -> Iterable[Any]:
         """Return nothing, because the job sends no transactions."""
@@ -75,6 +80,14 @@ class DisarmedStreamWork(Work[Any]):
         """Read the consumers and start times again after a reorg."""
         self._actions = {}
 
+    async def trusts_successor(self, running: RegisteredWorkflow, successor: RegisteredWorkflow) -> bool:
+        """Return False if the policy of either version's consumer rejects `successor`. Raises ChainError."""
+        consumers = await self._read_consumers(running) | await self._read_consumers(successor)
+        for policy in await self._read_policies(consumers):
+            if await self._view("TrustPolicy", policy, "isTrusted", successor.definition_hash) is False:
+                return False
+        return True
+
     async def _check_forever(self) -> None:
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
@@ -87,6 +100,7 @@ class DisarmedStreamWork(Work[Any]):
 
     async def _prefetch(self, calls: list[ViewCall]) -> None:
         self._polled, self._prefetched = {}, {}
+        self._missing_until = {call: at for call, at in self._missing_until.items() if at > self.now}
         with suppress(ChainError):  # The remaining views are then read one by one.
             for first in range(0, len(calls), MAX_VIEWS):
                 batch = calls[first : first + MAX_VIEWS]
@@ -133,23 +147,33 @@ class DisarmedStreamWork(Work[Any]):
             workflow = None if execution is None else await self.source_chain.workflow(execution.workflow_id)
             if execution is None or workflow is None:
                 return None
-            later = map(PhaseIndex, range(slot.phase_index + 1, len(workflow.definition.phases)))
-            found = [await self.deliveries.get_consumer(execution.workflow_id, index) for index in later]
-            consumers = frozenset(one.account for one in found if one)
-            policies = frozenset(
-                filter(None, [await self._view("GuardedFixedCall", one, "policy") for one in consumers])
-            )
+            consumers = await self._read_consumers(workflow, slot.phase_index + 1)
+            policies = await self._read_policies(consumers)
             known[slot] = _Action(execution, workflow.definition_hash, consumers, policies)
         return known[slot]
+
+    async def _read_consumers(self, workflow: RegisteredWorkflow, first: int = 0) -> frozenset[Address]:
+        phases = map(PhaseIndex, range(first, len(workflow.definition.phases)))
+        found = [await self.deliveries.get_consumer(workflow.workflow_id, index) for index in phases]
+        return frozenset(one.account for one in found if one)
+
+    async def _read_policies(self, consumers: Iterable[Address]) -> frozenset[Address]:
+        return frozenset(
+            filter(None, [await self._view("GuardedFixedCall", one, "policy") for one in consumers])
+        )
 
     async def _view(self, name: str, address: Address, function: str, *arguments: Any) -> Any:
         """Return the one-word value of a view, or None if the contract lacks it. Raises ChainError."""
         contract = load_contract(name)
         call = address, contract.encode_call(function, *arguments)
         self._polled[call] = None
+        data = self._prefetched.get(call)
+        if data is None and call in self._prefetched and call in self._missing_until:
+            return None
+        self._missing_until.pop(call, None)
         with suppress(RevertedError, ValueError):
-            data = self._prefetched[call] if call in self._prefetched else await self.chain.call_latest(*call)
-            return contract.decode_result(function, data or b"")[0]
+            return contract.decode_result(function, data or await self.chain.call_latest(*call))[0]
+        self._missing_until[call] = self.now + MISSING_VIEW_TTL_S
         return None
 
 

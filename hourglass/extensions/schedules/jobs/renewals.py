@@ -6,13 +6,14 @@ or a second aggregator therefore starts no second replacement.
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import structlog
 
+from aggregator.extension import TrustCheck
 from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
@@ -104,6 +105,7 @@ class RenewalWork(Work[DueRenewal]):
     name: str = "renewals"
     renewals: RenewalAccounts
     is_timed_schedule: Callable[[Address], bool]
+    trust_checks: Sequence[TrustCheck]
     phases: PhaseWork
     source: PhaseSource
     tables: StreamTables
@@ -387,12 +389,31 @@ class RenewalWork(Work[DueRenewal]):
         has_alarm = health is not None and "alarm" in health and health["state"] not in STOPPED_REASONS
         return has_alarm or driver.session.decision is not None
 
+    async def _would_disarm(self, running: _Running) -> bool:
+        """Return True if a watcher still works, and its restart would run an untrusted version. Raises ChainError."""
+        driver, chain = running.attempt.driver, self.source.chain
+        health = None if driver is None else driver.stream_health()
+        is_stalled = health is not None and health["state"] in STOPPED_REASONS
+        if is_stalled or self.tables.rejects_results({running.table}, chain.chain_id):
+            return False
+        current = await self.source.workflow(running.key[0])
+        latest = await chain.latest_workflow(running.stream.creator, running.stream.name)
+        if latest is None or latest.workflow_id == current.workflow_id:
+            return False
+        return not all([await trusts(current, latest) for trusts in self.trust_checks])
+
     async def _prepare(self, item: DueRenewal) -> StartOccurrence | StartRejection:
         stream = item.stream
         if stream.starter is not None:
             if not self.is_timed_schedule(stream.starter):
                 detail = f"No timed schedule started the execution, so {stream.starter} must restart it."
                 return StartRejection(Reason.NOT_DUE, detail)
+            if await self._would_disarm(item.executions[-1]):
+                detail = (
+                    "A restart would run the workflow's latest version, which a consumer's policy does not trust. "
+                    "The author must have that version admitted, or roll back to a trusted one."
+                )
+                return StartRejection(Reason.STREAM_DISARMED, detail)
             return await self.renewals.prepare_restart(
                 stream.starter, item.executions[-1].execution_id, self.turns.me
             )

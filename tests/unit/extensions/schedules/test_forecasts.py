@@ -85,3 +85,14 @@ async def test_unreadable_workflows_do_not_hide_the_table_needs_of_others(fault:
     await needs.list_needs()
     await asyncio.sleep(2 * RETRY_S)
     assert len(await needs.list_needs()) == len(FUNDING.definition.phases)
+
+
+async def test_table_needs_count_if_a_schedule_can_pay_and_in_full_if_its_stream_has_values() -> None:
+    read = AsyncMock(return_value=Mock(definition=FUNDING.definition))
+    source = Mock(history=Mock(names={}), chain=Mock(latest_workflow=read))
+    assert not await ScheduleNeeds(source, lambda: [replace(SCHEDULE, can_pay=False)]).list_needs()
+    streaming: list[Address] = []
+    needs = ScheduleNeeds(source, lambda: [SCHEDULE], streaming.copy)
+    assert {need.is_idle for need in await needs.list_needs()} == {True}
+    streaming.append(SCHEDULE.schedule)
+    assert {need.is_idle for need in await needs.list_needs()} == {False}
