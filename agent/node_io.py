@@ -296,12 +296,13 @@ class NodeIO:
         """Keep two proposals for one round of a tick, for the status API and the alert."""
         self.conflicts.add(conflict)
 
-    def schedule_condition_poll(self, request: PhaseRequest, snapshot: ChainSnapshot) -> bool:
-        """Schedule the next condition poll if the workflow sets an interval. Return True if a poll was scheduled."""
-        after_s = self.connections.handlers.poll_interval_s(request, snapshot)
-        if after_s is not None:
-            self.schedule(request, after_s)
-        return after_s is not None
+    def poll_interval_s(self, request: PhaseRequest, snapshot: ChainSnapshot) -> int | None:
+        """Return the interval between checks of the phase's condition, if the workflow sets one."""
+        return self.connections.handlers.poll_interval_s(request, snapshot)
+
+    def schedule_condition_poll(self, request: PhaseRequest, after_s: float) -> None:
+        """Schedule the next condition poll."""
+        self.schedule(request, after_s)
 
     @timed_step("handler")
     async def run_handler(

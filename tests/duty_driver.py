@@ -77,6 +77,7 @@ class Operator:
             "reduce": (8).to_bytes(32, "big"),
             "verify_tick_signatures": True,
             "wait_for_leader": None,
+            "defer": None,
             "observe": self._observation,
             "attest": self._attestation,
             **outcomes,
@@ -149,8 +150,11 @@ class Operator:
         assert slot == self.duty.slot
         self.reported.append(objection)
 
-    def schedule_condition_poll(self, *_: object) -> bool:
-        return self.looks_again
+    def poll_interval_s(self, *_: object) -> int | None:
+        return 5 if self.looks_again else None
+
+    def schedule_condition_poll(self, request, after_s) -> None:
+        assert self.looks_again
 
     def __getattr__(self, name: str) -> Any:
         async def step(*arguments: Any) -> Any:

@@ -36,7 +36,7 @@ from agent.series_checks import (
 )
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.signing_times import check_inputs_time, earliest_inputs_time, earliest_slot_time, is_dated_by_chain
-from agent.verification.waits import plan_result_deferral, plan_speculation_deferral
+from agent.verification.waits import next_tick_time, plan_result_deferral, plan_speculation_deferral
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.observations import set_key_of
@@ -168,18 +168,29 @@ class SigningPermit(Generic[E]):
     async def observe(self, value: bytes) -> Observation | Rejection:
         """Sign the operator's own observation."""
         assert self._observation is not None, "the message does not call for an observation"
-        if self._observation.slot.tick and isinstance(self.snapshot, ChainSnapshot):
-            await self._end_speculation(self._observation.slot, self.snapshot, 0)
+        slot, snapshot = self._observation.slot, self.snapshot
+        assert isinstance(snapshot, ChainSnapshot)
+        if slot.tick and not snapshot.is_speculative:
+            await self._end_speculation(slot, snapshot, next_tick_time(slot.tick, value, snapshot))
         return await self._signing.observe(replace(self._observation, value=value))
 
-    async def wait(self, not_before: ChainTime, dated_at: ChainTime | None) -> Rejection | None:
+    async def wait(self, not_before: ChainTime, dated_at: ChainTime | None, poll_s: int) -> Rejection | None:
         """Prepare the journal for an unmet condition. Return a rejection if the result could not be signed anyway."""
         assert self._attestation is not None, "the message does not call for a result"
         assert isinstance(self.snapshot, ChainSnapshot)
         slot = self._attestation.slot.observation_slot
-        await self._end_speculation(slot, self.snapshot, not_before)
+        await self._end_speculation(slot, self.snapshot, max(not_before, self.snapshot.view.as_of + poll_s))
         deferral = plan_result_deferral(slot, self.snapshot, not_before, dated_at)
         return None if deferral is None else await self._signing.defer(deferral)
+
+    async def journal_covers(self, tick: Tick) -> bool:
+        """Return False if the journal may lack a signature for this tick of the series, or for a later one."""
+        assert self._attestation is not None, "the message does not call for a result"
+        assert isinstance(self.snapshot, ChainSnapshot)
+        slot, view = self._attestation.slot.observation_slot.at_tick(tick), self.snapshot.view
+        check = Deferral(slot, view.operator_set, view.started_at, ChainTime(0), is_speculation=False)
+        earliest = self.snapshot.schedule.earliest_signing_time(tick)
+        return await self._signing.defer(replace(check, conflicts_from=earliest)) is None
 
     def after_condition(self, met_at: int) -> "SigningPermit[E]":
         """Date the result from `ConditionMet.dated_at`, if nothing could be signed before it."""

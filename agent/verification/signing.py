@@ -95,6 +95,8 @@ class NodeSigning:
             warnings.append(HourglassError(Reason.BELOW_WATERMARK, detail))
         for deferral, (recheck_at, rejection) in self._deferrals.items():
             slot = deferral.slot
+            if slot.tick:
+                continue  # a tick that the journal does not cover only makes its series wait
             if rejection and (loop_time() < recheck_at + RECHECK_S or is_streaming(slot)):
                 work = (
                     f"may refuse the first attempt of the phases after phase {slot.phase_index}"

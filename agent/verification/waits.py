@@ -6,13 +6,23 @@ from agent.checks import ChainSnapshot
 from agent.signer.unsigned import Deferral
 from agent.signing_times import is_dated_by_chain
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.workflow.alarms import is_alarm
 from hourglass.workflow.identifiers import ChainTime, Tick
+from hourglass.workflow.streams import StreamValue
 from hourglass.workflow.tick_clock import LEAD_S
 
 LONG_WAIT_S = 120
 """The wait from which surviving a restart matters more than a journal write and the blocks that speculation saves."""
 SPECULATION_PAUSE_S = 30 * 86_400
 """The time from an execution's start for which a long wait ends speculation. The journal keeps entries as long."""
+
+
+def next_tick_time(tick: Tick, observed: bytes, snapshot: ChainSnapshot) -> int:
+    """Return when the next tick is due, or 0 if this observation is likely to end the phase."""
+    schedule = snapshot.schedule
+    if tick >= schedule.tick_count or (schedule.until and is_alarm(StreamValue.decode(observed).value)):
+        return 0
+    return schedule.due_time(tick + 1)
 
 
 def plan_speculation_deferral(

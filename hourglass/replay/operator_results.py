@@ -227,9 +227,11 @@ class ReplayIO:
         """
         return ConditionMet()
 
-    def schedule_condition_poll(self, request: PhaseRequest, evidence: ChainSnapshot) -> bool:
-        """Return False, because a replay never polls a condition again."""
-        return False
+    def poll_interval_s(self, request: PhaseRequest, evidence: ChainSnapshot) -> None:
+        """Return None, because a replay never polls a condition again."""
+
+    def schedule_condition_poll(self, request: PhaseRequest, after_s: float) -> None:
+        """Do nothing, because a replay has no polling interval."""
 
     async def run_handler(self, request: PhaseRequest, evidence: ChainSnapshot, met: ConditionMet) -> bytes:
         """Run the handler. Raises `HandlerError`, or `ChainError` if its chain reads cannot be repeated."""

@@ -1,12 +1,15 @@
 """Reboots and lagging endpoints during an execution that outlasts them. Operators have committed to the judge."""
 
 import asyncio
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from simulation.keeper_network import CONSUMER, QUORUM, Run, keeper, now, simulate
 
+from agent.duty import Duty
 from aggregator.phases_at_risk import open_phase_metrics
-from hourglass import Context, Workflow, at_time, found, result_above, stake_weighted_median
+from hourglass import Context, Workflow, at_block, at_time, found, result_above, stake_weighted_median
+from hourglass.testing.fakes.journal import MemoryJournal
 
 LAUNCH = {"confirmations": 2, "is_committed": True}
 
@@ -47,9 +50,7 @@ def test_an_alarm_is_acted_on_after_two_operators_lose_their_journals() -> None:
     assert len(run.times("Delivered")) == 1
 
 
-def test_a_phase_after_the_action_completes_after_two_reboots() -> None:
-    workflow = keeper(alarm_after_reboots, interval="1m")
-
+def with_later_phases(workflow: Workflow) -> Workflow:
     @workflow.conditional(**QUORUM, when=found(workflow.phases[0]))
     async def measure(ctx: Context) -> int:
         return 9
@@ -58,7 +59,50 @@ def test_a_phase_after_the_action_completes_after_two_reboots() -> None:
     async def record(ctx: Context) -> bool:
         return True
 
+    return workflow
+
+
+@pytest.mark.parametrize("interval", ["1m", "7m"])
+def test_a_phase_after_the_action_completes_after_two_reboots(interval: str) -> None:
+    workflow = with_later_phases(keeper(alarm_after_reboots, interval=interval))
     assert simulate(workflow, 560, reboot_two, **LAUNCH).statuses == ["COMPLETED"] * 5
+
+
+def test_an_alarm_at_the_first_tick_of_a_slow_stream_defers_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(MemoryJournal, "record_deferral", record := Mock())
+    run = simulate(with_later_phases(keeper(lambda: [7], interval="10m")), 130, **LAUNCH)
+    assert (run.statuses, record.call_count) == (["COMPLETED"] * 5, 0)
+
+
+def test_two_reboots_do_not_delay_an_alarm_with_two_aggregators(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Duty, "_hold_series", hold := AsyncMock(return_value=None))
+    run = simulate(keeper(alarm_after_reboots, interval="1m"), 540, reboot_two, lists_rogue=True, **LAUNCH)
+    assert (len(run.times("Delivered")), hold.call_count) == (1, 0)
+
+
+def test_a_phase_after_a_rarely_checked_condition_completes_after_two_reboots() -> None:
+    workflow = Workflow("rare")
+
+    @workflow.conditional(**QUORUM, when=at_block(240), look_every="5m", timeout="1d")
+    async def ended(ctx: Context) -> int:
+        return 1
+
+    @workflow.immediate(**QUORUM, after=[ended], timeout=60)
+    async def execute(ctx: Context) -> int:
+        return 1
+
+    assert simulate(workflow, 720, reboot_two, **LAUNCH).statuses == ["COMPLETED"] * 3
+
+
+def test_a_short_restart_after_a_gap_costs_a_later_phase_its_open_attempt() -> None:
+    async def script(run: Run) -> None:
+        await reboot_two(run)
+        while run.statuses[1] != "COMPLETED" and now() < 500:
+            await asyncio.sleep(1)
+        await asyncio.gather(run.reboot(0, 3, True), run.reboot(1, 3, True))
+
+    run = simulate(vote(), 510, script, **LAUNCH)
+    assert (run.statuses[1], run.times("Delivered")) == ("COMPLETED", [])
 
 
 def test_a_stream_without_an_alarm_gets_its_result_after_two_reboots() -> None:

@@ -315,6 +315,20 @@ def test_a_series_waits_for_the_certificate_of_a_tick_in_the_journal(journal: ob
     assert operator.published[-1].omitted == (whole()[OTHERS - 1],)
 
 
+@pytest.mark.parametrize("gap", [None, Rejection(Reason.BELOW_WATERMARK)])
+@pytest.mark.parametrize("missing", [(), (OWN,), (OTHERS,)])
+def test_a_series_waits_for_a_tick_that_the_journal_may_have_lost(
+    gap: Rejection | None, missing: tuple[int, ...]
+) -> None:
+    operator = duty(defer=gap)
+    proposed(operator, whole(missing=missing))
+    assert len(operator.did("wait_for_leader")) == (gap is not None and OTHERS in missing)
+    assert [(check.slot.tick, check.until) for _, check in operator.did("defer")] == [(OTHERS, 0)] * (
+        OTHERS in missing
+    )
+    assert operator.did("attest")
+
+
 def test_a_series_is_not_signed_if_the_phase_ends_during_the_wait() -> None:
     operator = duty(read_signed_history=SIGNED, wait_for_leader=WAITS)
     held = proposed(operator, whole(missing=(OTHERS,)))

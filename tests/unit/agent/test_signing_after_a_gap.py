@@ -243,6 +243,7 @@ def test_a_deferral_survives_a_restart_and_a_move_and_is_pruned_at_last(tmp_path
 def test_an_agent_warns_of_uncovered_work_for_as_long_as_the_execution_waits() -> None:
     async def main() -> None:
         signing = NodeSigning(restart(START + 600), SigningQueue(), Mock(), Mock())
+        assert await signing.defer(replace(HOLD, slot=HOLD.slot.at_tick(3), until=0))
         assert await signing.defer(replace(HOLD, began=START + 700)) is None
         assert not signing.warnings(lambda _: True)
         assert await signing.defer(replace(HOLD, is_speculation=True))
