@@ -294,7 +294,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The deposit of schedule {{ $labels.schedule }} runs out in {{ $value | humanizeDuration }}."
-          description: "Without a deposit, the schedule cannot start executions. Its owner, {{ $labels.owner }}, can add ether with `hourglass schedule deposit`."
+          description: "Without a deposit, a schedule or renewal account cannot start executions. Its owner, {{ $labels.owner }}, can add ether with `hourglass schedule deposit`."
 
       - alert: HourglassClockWrong
         expr: >-
