@@ -137,12 +137,18 @@ def count_skipped_ticks(world, seconds):
     running = {
         phase.started.execution_id: ticks for _, phase, ticks in _open_phases(world.chain.state) if ticks
     }
-    for node in filter(None, (operator.node for operator in world.operators)):
+    for operator in world.operators:
+        if (node := operator.node) is None:
+            continue
         for slot, count in node.io._stream_counts.items():
             ticks, latest = running.get(slot.execution_id), count.latest_tick
-            if ticks and time - ticks.due_time(latest) <= ticks.interval_s + MINUTE:
+            if not ticks:
+                continue
+            if is_current := time - ticks.due_time(latest) <= ticks.interval_s + MINUTE:
                 last = ticks.tick_at(time + seconds - MINUTE) - 1
                 if last > latest:
                     count.add(Tick(last), count.before(Tick(latest + 1)) + last - latest)
-                if (own := node.io.missed_ticks._find(slot)) is not None:
-                    own.first_tick = ticks.tick_at(time + seconds + BLOCK_S)
+            # After an outage, a slow stream's next tick falls into the skip.
+            would_resume = ticks.interval_s > RESUME_S and operator.is_online and not _is_blocked(world)
+            if (is_current or would_resume) and (own := node.io.missed_ticks._find(slot)) is not None:
+                own.first_tick = ticks.tick_at(time + seconds + BLOCK_S)
