@@ -200,6 +200,7 @@ class _Nodes:
         endpoint = self._connect()
         schedules = EvmSchedules(replace(self.chain, rpc=endpoint), Address.parse(self.settings["schedules"]))
         overview, *_ = await schedules.list_served_schedules(for_events=False)
+        await schedules.read_funding(overview)  # A running node has cached the definition already.
         before = endpoint.requests
         await schedules.read_funding(overview)
         return endpoint.requests - before
