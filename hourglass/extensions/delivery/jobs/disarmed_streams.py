@@ -155,12 +155,11 @@ class DisarmedStreamWork(Work[Any]):
     async def _read_consumers(self, workflow: RegisteredWorkflow, first: int = 0) -> frozenset[Address]:
         phases = map(PhaseIndex, range(first, len(workflow.definition.phases)))
         found = [await self.deliveries.get_consumer(workflow.workflow_id, index) for index in phases]
-        return frozenset(one.account for one in found if one)
+        return frozenset(consumer.account for consumer in found if consumer)
 
     async def _read_policies(self, consumers: Iterable[Address]) -> frozenset[Address]:
-        return frozenset(
-            filter(None, [await self._view("GuardedFixedCall", one, "policy") for one in consumers])
-        )
+        policies = [await self._view("GuardedFixedCall", consumer, "policy") for consumer in consumers]
+        return frozenset(filter(None, policies))
 
     async def _view(self, name: str, address: Address, function: str, *arguments: Any) -> Any:
         """Return the one-word value of a view, or None if the contract lacks it. Raises ChainError."""

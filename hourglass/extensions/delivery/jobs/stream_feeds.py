@@ -552,6 +552,6 @@ def _chosen_proof(value: ProvenStreamValue) -> StreamProof:
 
 
 def _decline_unpaid(tracked: TrackedFeed, refusal: str) -> Decline | None:
-    """Explain why the creator's feed is not updated, or return None if there is no refusal."""
+    """Explain why the creator's feed is not updated, or return None if the gas deposit would pay."""
     detail = f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {tracked.value.creator}. {refusal}"
     return Decline(detail, is_unpaid=True) if refusal else None

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import structlog
 
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS
 from hourglass.extensions.schedules.contracts.renewals import RENEWAL_GAS, RenewalAccounts
@@ -65,7 +66,7 @@ class RenewalFunds:
         """Refresh the readings, apart from the renewal job's scan, which slow reads must not delay."""
         while True:
             await asyncio.sleep(MIN_AGE_S)
-            await self.refresh(asyncio.get_running_loop().time())
+            await self.refresh(loop_time())
 
     async def refresh(self, now: float) -> None:
         """Read a few outdated accounts, and forget creators without streams. `now` is the event loop time."""
