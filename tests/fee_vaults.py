@@ -1,7 +1,8 @@
 """A fee vault on a local chain, as a deployment of a user's own would have it."""
 
-import asyncio
 from pathlib import Path
+
+from transactions import transact
 
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.client import EvmChain
@@ -59,11 +60,7 @@ async def open_vault_of_network(network_file: Path) -> None:
 async def create(chain: EvmChain, admin: SigningAccount, code: bytes) -> Address:
     """Run this code as a contract's creation; the contract's address. The endpoint holds the account's key."""
     deployment = {"from": str(admin.address), "data": "0x" + code.hex(), "gas": hex(DEPLOY_GAS)}
-    tx_hash = await chain.rpc.request("eth_sendTransaction", deployment)
-    receipt = None
-    while receipt is None:
-        receipt = await chain.rpc.request("eth_getTransactionReceipt", tx_hash)
-        await asyncio.sleep(0.01)
+    receipt = await transact(chain.rpc, deployment)
     return Address.parse(receipt["contractAddress"])
 
 

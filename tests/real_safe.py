@@ -14,7 +14,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from waiting import eventually
+from transactions import transact
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
@@ -137,7 +137,4 @@ async def _relay(chain: DevelopmentChain, to: Address, data: bytes) -> dict[str,
     gas = (await read_storage_prices(chain.rpc)).gas_cap
     call = {"from": sender, "to": str(to), "data": "0x" + data.hex(), "gas": hex(gas)}
     await chain.request("eth_call", call, "latest")
-    tx_hash = await chain.request("eth_sendTransaction", call)
-    receipt = await eventually(lambda: chain.request("eth_getTransactionReceipt", tx_hash))
-    assert receipt["status"] == "0x1"
-    return dict(receipt)
+    return await transact(chain.rpc, call)

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from eth_hash.auto import keccak
+from transactions import transact
 from waiting import eventually
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
@@ -60,10 +61,7 @@ class Network:
         transaction = {"from": sender, "data": "0x" + data.hex(), "gas": hex(CALL_GAS)}
         if to is not None:
             transaction["to"] = to
-        tx_hash = await self.anvil.request("eth_sendTransaction", transaction)
-        receipt = await self.mined(tx_hash)
-        assert receipt["status"] == "0x1", data[:4].hex()
-        return receipt
+        return await transact(self.anvil.rpc, transaction)
 
     async def mined(self, tx_hash: str) -> dict[str, Any]:
         """The receipt, as soon as there is one."""

@@ -10,8 +10,8 @@ import pytest
 import pytest_asyncio
 from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
+from transactions import transact
 from vectors import load, raw
-from waiting import eventually
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
@@ -56,11 +56,7 @@ class Verifier:
         }
         if to is not None:
             transaction["to"] = to
-        tx_hash = await self.anvil.request("eth_sendTransaction", transaction)
-        receipt = await eventually(lambda: self.anvil.request("eth_getTransactionReceipt", tx_hash))
-        assert receipt["status"] == "0x1"
-        found: dict[str, Any] = receipt
-        return found
+        return await transact(self.anvil.rpc, transaction)
 
     async def call(self, data: bytes, at: int = TIMESTAMP) -> bytes:
         """An answer as of a time, or the revert's data as RpcRefusedError."""

@@ -18,6 +18,7 @@ import pytest
 import yaml
 from guides import ROOT, blocks
 from shared_chain import SharedChain, evm
+from transactions import transact
 from typer.testing import CliRunner
 
 from hourglass.bls.signatures import default_backend, sign
@@ -318,7 +319,7 @@ async def try_call(service: Service, to: Address, data: bytes, errors: Contract)
         await service.anvil.rpc.request("eth_call", call, "latest")
     except RpcRefusedError as error:
         return errors.error_name(error.data[:4])
-    await service.anvil.request("eth_sendTransaction", call)
+    await transact(service.anvil.rpc, call)
     return "succeeded"
 
 

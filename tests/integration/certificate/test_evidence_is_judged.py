@@ -8,6 +8,7 @@ from pathlib import Path
 import commands
 import pytest
 from shared_chain import SharedChain
+from transactions import transact
 from waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import default_backend, sign
@@ -136,7 +137,7 @@ async def test_two_values_of_a_tick_are_slashed_once_and_only_after_a_commitment
             "to": str(judge.address),
             "data": "0x" + judge.build_commit_call().data.hex(),
         }
-        await anvil.request("eth_sendTransaction", commit)
+        await transact(anvil.rpc, commit)
         await republish_operator_table(anvil, deployed, MAIN_SET_ID, {})
         assert await judge.committed_at(OPERATORS[LIAR]) is not None
         with pytest.raises(RevertedError) as refused:

@@ -12,6 +12,7 @@ import yaml
 from avs_launch import Launch, changes, join, start_launch, waits
 from faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from real_safe import RealSafe
+from transactions import transact
 from waiting import eventually
 
 from hourglass.avs import costs
@@ -321,8 +322,7 @@ async def test_someone_who_deploys_the_contracts_first_gains_nothing(
                 "to": str(change.call.to),
                 "data": "0x" + change.call.data.hex(),
             }
-            tx_hash = await site.chain.rpc.request("eth_sendTransaction", call | {"gas": hex(10**7)})
-            await eventually(lambda: site.chain.rpc.request("eth_getTransactionReceipt", tx_hash))
+            await transact(site.chain.rpc, call | {"gas": hex(10**7)})
         await send(self, site, change)
 
     monkeypatch.setattr(Applier, "_send", get_there_first)

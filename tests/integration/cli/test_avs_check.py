@@ -11,6 +11,7 @@ import pytest
 from avs_launch import Launch, join, start_launch
 from real_safe import RealSafe, published
 from released_schedules import FIRST as FIRST_SCHEDULES
+from transactions import transact
 from typer.testing import CliRunner
 
 from hourglass.avs.control import Strength, find_control
@@ -116,9 +117,7 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch, monkeypatch
     await launch.source.mine()
     creation = FIRST_SCHEDULES.contract.encode_creation_code(str(addresses["state_machine"]))
     sent = {"from": launch.address("deployer"), "data": "0x" + creation.hex()}
-    old = await launch.source.request("eth_sendTransaction", sent)
-    await launch.source.mine()
-    receipt = await launch.source.request("eth_getTransactionReceipt", old)
+    receipt = await transact(launch.source.rpc, sent)
     contracts = {"schedules": str(Address.parse(receipt["contractAddress"]))}
     launch.edit(chain=chain | {"contracts": contracts}, pausers=[str(OTHER)])
     assert_found(

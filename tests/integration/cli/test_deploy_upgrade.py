@@ -12,8 +12,8 @@ import pytest
 import released_machines
 import yaml
 from shared_chain import SharedChain, evm
+from transactions import transact
 from typer.testing import CliRunner
-from waiting import eventually
 
 from hourglass.chain.calls import Account, CallContract
 from hourglass.chain.codec import load_contract
@@ -145,7 +145,6 @@ async def test_for_a_multi_signature_account_the_call_is_printed(
         await it.anvil.fund(owner, 10**18)
         await it.anvil.request("anvil_impersonateAccount", str(owner))
         sent = {"from": str(owner), "to": told["to"], "data": told["data"]}
-        sent_as = await it.anvil.request("eth_sendTransaction", sent)
-        await eventually(lambda: it.anvil.request("eth_getTransactionReceipt", sent_as))
+        await transact(it.anvil.rpc, sent)
         assert await it.version() == VERSIONS[-1]
         assert (await it.run("--yes", account=THIRD_PARTY))["way back"].endswith(str(it.code))

@@ -9,6 +9,7 @@ from importlib import resources
 from random import Random
 
 import pytest
+from transactions import transact
 from trigger_cases import DEPENDENCIES, TriggerCases
 
 from hourglass.certificate.ecdsa import recover_signer
@@ -71,10 +72,7 @@ async def contract() -> AsyncIterator[Contract]:
     async with Anvil.start() as anvil:
         creation = "0x" + load_contract("TriggerConditions").encode_creation_code().hex()
         sender = str(anvil.accounts[0].address)
-        sent = await anvil.request("eth_sendTransaction", {"from": sender, "data": creation})
-        await anvil.mine()
-        receipt = await anvil.request("eth_getTransactionReceipt", sent)
-        assert receipt["status"] == "0x1"
+        receipt = await transact(anvil.rpc, {"from": sender, "data": creation})
         yield Contract(anvil, receipt["contractAddress"])
 
 
