@@ -319,7 +319,8 @@ async def try_call(service: Service, to: Address, data: bytes, errors: Contract)
         await service.anvil.rpc.request("eth_call", call, "latest")
     except RpcRefusedError as error:
         return errors.error_name(error.data[:4])
-    await transact(service.anvil.rpc, call)
+    # anvil estimates at a gas price of zero, which omits the cost of reimbursing the caller.
+    await transact(service.anvil.rpc, call | {"gas": hex(10**7)})
     return "succeeded"
 
 
