@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from aiohttp import ClientSession
+from e2e.chaos.faults import paused
 from fee_vaults import PRICES, RECIPIENT
 from local_network_driver import WORKFLOWS
 from typer.testing import CliRunner
@@ -90,7 +91,7 @@ class Service:
         return await eventually(settled_periods, f"{count} settled periods")
 
     async def until_last_value_settled(self, stream: StreamId) -> Any:
-        """Return a cancelled stream's last value, once no aggregator can certify another and all ticks are charged."""
+        """Return a cancelled stream's last value, once no aggregator can certify another and it is settled."""
         config = load_network(self.network.network_file)
 
         async def have_aggregators_stopped() -> bool:
@@ -101,7 +102,8 @@ class Service:
         last = max([await self.latest(stream, index) for index in (0, 1)], key=lambda value: value["tick"])
 
         async def is_settled() -> bool:
-            return (await self.meter.progress(stream)).ticks >= last["count"]
+            progress = await self.meter.progress(stream)
+            return progress.last_tick == last["tick"] or progress.ticks >= last["count"]
 
         await eventually(is_settled, "the last ticks to be settled")
         # Real time: anvil has no event for the moment from which every call sees a new block.
@@ -169,11 +171,12 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
         aggregators = [node.account.address for node in network.aggregators]
         balances = [await service.balance(address) for address in aggregators]
         quoted = int((await service.run("workflow", "validate", f"{FILE}:keyed"))["costs"]["fees"]["execute"])
-        stream = await service.start()
-        execution = "0x" + stream.execution.hex()
-        assert (
-            wei((await service.run("fees", "bill", execution))["deposit left"]) + PRICES.phase_fee == quoted
-        )
+        # There is no quorum without the first operator, so no settlement can change the bill before it is read.
+        async with paused(network.agents[0].process.pid):
+            stream = await service.start()
+            execution = "0x" + stream.execution.hex()
+            bill = await service.run("fees", "bill", execution)
+        assert wei(bill["deposit left"]) + PRICES.phase_fee == quoted
 
         await service.until_periods(stream, 2)
         with pytest.raises(ConfigError, match="still running"):
@@ -182,6 +185,10 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
         last = await service.until_last_value_settled(stream)
         ticks = (await meter.progress(stream)).ticks
         assert ticks <= last["tick"], "only certified ticks are charged"
+        # Ticks that overlap sign the same count, which then jumps. A period is charged at most the ticks that it spans.
+        *earlier, final = await service.periods(stream)
+        charged = sum(period.ticks for period in earlier)
+        assert ticks == min(last["count"], charged + final.last_tick - final.first_tick + 1)
         with pytest.raises(ConfigError, match="may settle the last ticks"):
             await service.run("fees", "refund", execution)
 

@@ -145,6 +145,15 @@ contract StreamMeterTest is MeteredStreams {
         vm.assertEq(meter.progressOf(id).ticks, 300, "ticks");
     }
 
+    function test_aCountThatJumpsIsChargedOnceAPeriodHasRoom() external {
+        vm.warp(START + 400);
+        _settle(0, 200, 198, nobody);
+        _settle(0, 300, 300, nobody);
+        vm.assertEq(meter.progressOf(id).ticks, 298, "at most the period's length");
+        _settle(0, 400, 395, nobody);
+        vm.assertEq(meter.progressOf(id).ticks, 395, "the rest is carried over");
+    }
+
     function test_eachAttemptIsPaidUnderItsOwnTable() external {
         Types.PhaseOptions[] memory options = new Types.PhaseOptions[](1);
         options[0].maxAttempts = 2;
