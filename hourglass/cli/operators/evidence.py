@@ -18,7 +18,8 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.operators.slashing import signers, slashes
+from hourglass.cli.operators.signers import signers
+from hourglass.cli.operators.slashes import slashes
 from hourglass.common.timestamps import format_timestamp
 from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error

@@ -1,43 +1,32 @@
-"""`hourglass evidence signers` and `slashes`: rule on a false result, veto slashes, and execute them."""
+"""`hourglass evidence signers`: list a certificate's signers, and rule on a false result."""
 
-from contextlib import AsyncExitStack
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from hourglass.avs.exposure import Exposure, read_exposures
-from hourglass.avs.networks import stake_settings
+from hourglass.avs.exposure import Exposure
 from hourglass.avs.offences import rule_of
-from hourglass.avs.payouts import Payout, read_payouts
 from hourglass.avs.signed_values import CertificateSearch, Findings, SignedValue
-from hourglass.avs.slasher import Slash, SlashingScope, Stage
+from hourglass.avs.slasher import Slash
 from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
-from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
 from hourglass.chain.port import Block
-from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tick_blocks import TickBlock
-from hourglass.cli.common.arguments import parse_operator_set, parse_payload, read_file
+from hourglass.cli.common.arguments import parse_payload, read_file
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.common.sending import create_payer
+from hourglass.cli.operators.slashed_set import SlashedSet, no_terms_error, slash_fields, slash_state
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ConfigError, DecodeError, HourglassError, RefusedError, RevertedError
-from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.payer import Payer
+from hourglass.errors import DecodeError, HourglassError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
-    ZERO_ADDRESS,
     Address,
     BasisPoints,
     OperatorSetId,
@@ -45,74 +34,6 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_CALLDATA_DIGITS = 2**22
-
-
-@dataclass(frozen=True, slots=True)
-class SlashedSet:
-    """An operator set on the stake chain, with its current slasher and any pending one."""
-
-    context: AccountContext
-    settings: ChainConfig
-    chain: EvmChain
-    key: OperatorSetId
-    exposures: list[Exposure]
-
-    @property
-    def exposure(self) -> Exposure:
-        """The exposure to the current slasher."""
-        return self.exposures[0]
-
-    @classmethod
-    async def open(cls, context: AccountContext, key: OperatorSetId) -> "SlashedSet":
-        """Connect to the stake chain. Raises ChainError, or ConfigError if no slasher has terms for the set."""
-        source, config = await context.chain(), context.network.chain
-        if (tables := source.eigenlayer) is None or config.eigenlayer is None:
-            raise invalid_config_error(
-                "The network file has no `chain.eigenlayer`: use the AVS's network file."
-            )
-        stack, settings, chain = await context.enter_resource(AsyncExitStack()), config, source
-        core = await open_core_endpoint(config.eigenlayer, config.request_timeout_s, stack)
-        if core is not None and (chain_id := await chain_id_of(core)) != source.chain_id:
-            settings = stake_settings(config, chain_id)
-            chain = EvmChain(
-                await open_endpoints(settings, stack, monotonic=True), chain_id, ZERO_ADDRESS, source.machine
-            )
-        registrar = tables.contracts.key_registrar
-        (manager,) = await chain.view(load_contract("LocalKeyRegistrar"), registrar, "allocationManager")
-        exposures = await read_exposures(await SlashingScope.find(source, chain, manager, registrar), key)
-        if not any(exposure.terms for exposure in exposures):
-            raise _no_terms_error(key, exposures[0])
-        return cls(context, settings, chain, key, exposures)
-
-    def payer(self, role: str = "", holders: tuple[Address, ...] | None = None) -> Payer:
-        """Return the command's account on the stake chain. Raises ConfigError unless it is among `holders`."""
-        account = self.context.account
-        if holders is not None and account.address not in holders:
-            listing = ", ".join(map(str, holders)) or "nobody"
-            raise invalid_config_error(
-                f"{account.address} is not the {role} of operator set {self.key}, which is {listing}: select that "
-                "account with --safe or --key."
-            )
-        return create_payer(account, self.chain, NetworkConfig(chain=self.settings), self.context.progress)
-
-    async def payouts(self) -> list[Payout]:
-        """Return the executed slashes whose stake EigenLayer still holds."""
-        return await read_payouts(self.chain, self.exposure.slasher.scope.manager, self.key)
-
-    async def read(self) -> tuple[list[Slash], int]:
-        """Return the set's slashes, and the chain's time.
-
-        A pending slasher's slashes are included, because their veto windows run before that slasher takes effect.
-        """
-        found = [slash for each in self.exposures for slash in await each.slasher.slashes(self.key)]
-        return found, (await self.chain.head()).timestamp
-
-
-def _no_terms_error(key: OperatorSetId, exposure: Exposure) -> ConfigError:
-    return invalid_config_error(
-        f"The slasher of operator set {key}, {exposure.slasher.address}, has no slashing terms. Add "
-        "`slashing` to the AVS file, apply it, and wait until the new slasher takes effect."
-    )
 
 
 async def signers(
@@ -211,12 +132,12 @@ async def signers(
         {
             "operator": str(operator),
             "stake": str(table.operator(operator).weights[0]),
-            "ruling": _state(rulings[operator], now) if operator in rulings else "none",
+            "ruling": slash_state(rulings[operator], now) if operator in rulings else "none",
             "id": "0x" + signed.ruling_id(operator).hex(),
         }
         for operator in signed.signers
     ]
-    unsupported = [_slash_fields(slash, now) for slash in others]
+    unsupported = [slash_fields(slash, now) for slash in others]
     if output is Format.json:
         show_record(output, fields | {"signers": rows, "unsupported rulings": unsupported})
     else:
@@ -225,51 +146,6 @@ async def signers(
         if unsupported:
             print_rows(output, "Pending rulings that this certificate does not support", unsupported)
     if any(claim.message_hash.hex() in slash.description.lower() for slash in others):
-        raise typer.Exit(Exit.FAILED)
-
-
-async def slashes(
-    context: AccountContext,
-    operator_set: Annotated[str, typer.Argument(metavar="AVS/NUMBER", help="The operator set.")],
-    veto: Annotated[
-        list[str] | None,
-        typer.Option(metavar="ID", help="As the vetoer, cancel this slash for good. Repeatable."),
-    ] = None,
-    execute: Annotated[
-        bool,
-        typer.Option(
-            "--execute",
-            help="Execute each slash whose veto window has ended, and pay out or burn the stake. Any account may.",
-        ),
-    ] = False,
-    yes: YesOption = False,
-    output: Output = Format.table,
-) -> None:
-    """List an operator set's slashes and its slashing terms, and veto or execute slashes.
-
-    A slash takes nothing unless someone executes it before it expires. With --execute, the command exits with 1 if
-    EigenLayer rejected a slash or a payout, which you can then retry. EigenLayer holds slashed stake for about a week:
-    the command lists each payout's date, from which --execute pays it out.
-    """
-    slashed = await SlashedSet.open(context, parse_operator_set(operator_set))
-    if veto:
-        await _veto(slashed, veto, yes)
-    rejections = await _execute(slashed) if execute else []
-    found, now = await slashed.read()
-    fields = {
-        "slasher": str(slashed.exposure.slasher.address),
-        "allocated stake": " ".join(exposure.describe() for exposure in slashed.exposures),
-    }
-    rows = [_slash_fields(slash, now) for slash in found]
-    payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
-    if output is Format.json:
-        show_record(output, fields | {"slashes": rows, "payouts": payouts, "rejected": rejections})
-    else:
-        show_record(output, fields)
-        print_rows(output, "Slashes" if rows else "There are no slashes.", rows)
-        print_rows(output, "Payouts: run with --execute once they are due" * bool(payouts), payouts)
-        print_rows(output, "Rejected" * bool(rejections), rejections)
-    if rejections:
         raise typer.Exit(Exit.FAILED)
 
 
@@ -383,7 +259,7 @@ async def _accuse(slashed: SlashedSet, signed: SignedValue, description: str, ye
     if excuse := signed.excuse:
         raise RefusedError(Reason.EVIDENCE_VOID, f"Nobody can be slashed for this value, because {excuse}.")
     if exposure.terms is None:
-        raise _no_terms_error(slashed.key, exposure)
+        raise no_terms_error(slashed.key, exposure)
     payer = slashed.payer("arbiter", exposure.powers.arbiters if exposure.powers else None)
     known, now = await slashed.read()
     # The offence is dated by its table, because a signer's stake may have begun to leave at that time.
@@ -396,78 +272,3 @@ async def _accuse(slashed: SlashedSet, signed: SignedValue, description: str, ye
     for operator in accused:
         arguments = slashed.key, operator, signed.ruling_id(operator), timestamp, description
         await payer.send(exposure.slasher.call("slash", *arguments), "Accusing a signer")
-
-
-async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
-    found, _ = await slashed.read()
-    wanted = {text.lower() for text in identifiers}
-    if unknown := sorted(wanted - {"0x" + slash.id.hex() for slash in found}):
-        raise invalid_config_error(
-            f"Operator set {slashed.key} has no slash {unknown[0]}: omit --veto to list them."
-        )
-    # The current and the pending slasher may have different vetoers, and an ID may be used in both.
-    account, exposures = (
-        slashed.context.account.address,
-        {each.slasher.address: each for each in slashed.exposures},
-    )
-    chosen, vetoers = [], set[Address]()
-    for slash in (slash for slash in found if "0x" + slash.id.hex() in wanted):
-        powers = exposures[slash.slasher].powers
-        vetoers.update(powers.vetoers if powers else [account])
-        if powers is None or account in powers.vetoers:
-            chosen.append(slash)
-    payer = slashed.payer("vetoer", tuple(sorted(vetoers)))
-    if remaining := [slash for slash in chosen if slash.stage is not Stage.VETOED]:
-        require_consent(f"Veto {len(remaining)} slashes? Their evidence cannot be used again.", yes)
-    for slash in remaining:
-        await payer.send(exposures[slash.slasher].slasher.call("veto", slash.id), "Vetoing")
-
-
-async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
-    """Execute the due slashes, and make the due payouts. Return the calls that reverted."""
-    payer, slasher, rejections = slashed.payer(), slashed.exposure.slasher, []
-
-    async def send(call: CallContract, label: str) -> None:
-        try:
-            await payer.send(call, label)
-        except RevertedError as error:
-            rejections.append({"step": label, "error": str(error)})
-
-    found, now = await slashed.read()
-    for slash in found:
-        if slash.slasher == slasher.address and slash.is_pending(now) and slash.executable_at <= now:
-            await send(slasher.call("execute", slash.id), f"Slashing {slash.operator}")
-    for payout in await slashed.payouts():
-        if payout.is_due:
-            await send(payout.call, f"Releasing the stake of slash {payout.number}")
-    return rejections
-
-
-def _state(slash: Slash, now: int) -> str:
-    if slash.stage is not Stage.PENDING:
-        return slash.stage.name.lower()
-    if not slash.is_pending(now):
-        return "expired"
-    return "pending" if now < slash.executable_at else "due"
-
-
-def _slash_fields(slash: Slash, now: int) -> dict[str, Any]:
-    return {
-        "id": "0x" + slash.id.hex(),
-        "operator": str(slash.operator),
-        "slasher": str(slash.slasher),
-        "basis": "proof" if slash.is_proven else "ruling",
-        "state": _state(slash, now),
-        "veto until": format_timestamp(slash.executable_at),
-        "expires": format_timestamp(slash.expires_at),
-        "description": slash.description,
-    }
-
-
-def _payout_fields(payout: Payout) -> dict[str, Any]:
-    return {
-        "slash": payout.number,
-        "state": "due" if payout.is_due else "held",
-        "from block": payout.first_block,
-        "expected": format_timestamp(payout.expected_at),
-    }

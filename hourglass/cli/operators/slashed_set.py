@@ -1,0 +1,119 @@
+"""Connects the `evidence` commands to an operator set's slashers, and formats their slashes."""
+
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from typing import Any
+
+from hourglass.avs.exposure import Exposure, read_exposures
+from hourglass.avs.networks import stake_settings
+from hourglass.avs.payouts import Payout, read_payouts
+from hourglass.avs.slasher import Slash, SlashingScope, Stage
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
+from hourglass.chain.tables.core_chain import open_core_endpoint
+from hourglass.cli.common.context import AccountContext
+from hourglass.cli.common.sending import create_payer
+from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import ConfigError
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import (
+    ZERO_ADDRESS,
+    Address,
+    OperatorSetId,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class SlashedSet:
+    """An operator set on the stake chain, with its current slasher and any pending one."""
+
+    context: AccountContext
+    settings: ChainConfig
+    chain: EvmChain
+    key: OperatorSetId
+    exposures: list[Exposure]
+
+    @property
+    def exposure(self) -> Exposure:
+        """The exposure to the current slasher."""
+        return self.exposures[0]
+
+    @classmethod
+    async def open(cls, context: AccountContext, key: OperatorSetId) -> "SlashedSet":
+        """Connect to the stake chain. Raises ChainError, or ConfigError if no slasher has terms for the set."""
+        source, config = await context.chain(), context.network.chain
+        if (tables := source.eigenlayer) is None or config.eigenlayer is None:
+            raise invalid_config_error(
+                "The network file has no `chain.eigenlayer`: use the AVS's network file."
+            )
+        stack, settings, chain = await context.enter_resource(AsyncExitStack()), config, source
+        core = await open_core_endpoint(config.eigenlayer, config.request_timeout_s, stack)
+        if core is not None and (chain_id := await chain_id_of(core)) != source.chain_id:
+            settings = stake_settings(config, chain_id)
+            chain = EvmChain(
+                await open_endpoints(settings, stack, monotonic=True), chain_id, ZERO_ADDRESS, source.machine
+            )
+        registrar = tables.contracts.key_registrar
+        (manager,) = await chain.view(load_contract("LocalKeyRegistrar"), registrar, "allocationManager")
+        exposures = await read_exposures(await SlashingScope.find(source, chain, manager, registrar), key)
+        if not any(exposure.terms for exposure in exposures):
+            raise no_terms_error(key, exposures[0])
+        return cls(context, settings, chain, key, exposures)
+
+    def payer(self, role: str = "", holders: tuple[Address, ...] | None = None) -> Payer:
+        """Return the command's account on the stake chain. Raises ConfigError unless it is among `holders`."""
+        account = self.context.account
+        if holders is not None and account.address not in holders:
+            listing = ", ".join(map(str, holders)) or "nobody"
+            raise invalid_config_error(
+                f"{account.address} is not the {role} of operator set {self.key}, which is {listing}: select that "
+                "account with --safe or --key."
+            )
+        return create_payer(account, self.chain, NetworkConfig(chain=self.settings), self.context.progress)
+
+    async def payouts(self) -> list[Payout]:
+        """Return the executed slashes whose stake EigenLayer still holds."""
+        return await read_payouts(self.chain, self.exposure.slasher.scope.manager, self.key)
+
+    async def read(self) -> tuple[list[Slash], int]:
+        """Return the set's slashes, and the chain's time.
+
+        A pending slasher's slashes are included, because their veto windows run before that slasher takes effect.
+        """
+        found = [slash for each in self.exposures for slash in await each.slasher.slashes(self.key)]
+        return found, (await self.chain.head()).timestamp
+
+
+def no_terms_error(key: OperatorSetId, exposure: Exposure) -> ConfigError:
+    """Return the error for a slasher without terms for the operator set."""
+    return invalid_config_error(
+        f"The slasher of operator set {key}, {exposure.slasher.address}, has no slashing terms. Add "
+        "`slashing` to the AVS file, apply it, and wait until the new slasher takes effect."
+    )
+
+
+def slash_state(slash: Slash, now: int) -> str:
+    """Return pending, due, expired, vetoed or executed."""
+    if slash.stage is not Stage.PENDING:
+        return slash.stage.name.lower()
+    if not slash.is_pending(now):
+        return "expired"
+    return "pending" if now < slash.executable_at else "due"
+
+
+def slash_fields(slash: Slash, now: int) -> dict[str, Any]:
+    """Return a slash's row in a command's output."""
+    return {
+        "id": "0x" + slash.id.hex(),
+        "operator": str(slash.operator),
+        "slasher": str(slash.slasher),
+        "basis": "proof" if slash.is_proven else "ruling",
+        "state": slash_state(slash, now),
+        "veto until": format_timestamp(slash.executable_at),
+        "expires": format_timestamp(slash.expires_at),
+        "description": slash.description,
+    }

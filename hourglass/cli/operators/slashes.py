@@ -1,0 +1,120 @@
+"""`hourglass evidence slashes`: list, veto and execute slashes."""
+
+from typing import Annotated, Any
+
+import typer
+
+from hourglass.avs.payouts import Payout
+from hourglass.avs.slasher import Stage
+from hourglass.chain.calls import CallContract
+from hourglass.cli.common.arguments import parse_operator_set
+from hourglass.cli.common.confirmation import YesOption, require_consent
+from hourglass.cli.common.context import AccountContext
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.operators.slashed_set import SlashedSet, slash_fields
+from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import RevertedError
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import (
+    Address,
+)
+
+
+async def slashes(
+    context: AccountContext,
+    operator_set: Annotated[str, typer.Argument(metavar="AVS/NUMBER", help="The operator set.")],
+    veto: Annotated[
+        list[str] | None,
+        typer.Option(metavar="ID", help="As the vetoer, cancel this slash for good. Repeatable."),
+    ] = None,
+    execute: Annotated[
+        bool,
+        typer.Option(
+            "--execute",
+            help="Execute each slash whose veto window has ended, and pay out or burn the stake. Any account may.",
+        ),
+    ] = False,
+    yes: YesOption = False,
+    output: Output = Format.table,
+) -> None:
+    """List an operator set's slashes and its slashing terms, and veto or execute slashes.
+
+    A slash takes nothing unless someone executes it before it expires. With --execute, the command exits with 1 if
+    EigenLayer rejected a slash or a payout, which you can then retry. EigenLayer holds slashed stake for about a week:
+    the command lists each payout's date, from which --execute pays it out.
+    """
+    slashed = await SlashedSet.open(context, parse_operator_set(operator_set))
+    if veto:
+        await _veto(slashed, veto, yes)
+    rejections = await _execute(slashed) if execute else []
+    found, now = await slashed.read()
+    fields = {
+        "slasher": str(slashed.exposure.slasher.address),
+        "allocated stake": " ".join(exposure.describe() for exposure in slashed.exposures),
+    }
+    rows = [slash_fields(slash, now) for slash in found]
+    payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
+    if output is Format.json:
+        show_record(output, fields | {"slashes": rows, "payouts": payouts, "rejected": rejections})
+    else:
+        show_record(output, fields)
+        print_rows(output, "Slashes" if rows else "There are no slashes.", rows)
+        print_rows(output, "Payouts: run with --execute once they are due" * bool(payouts), payouts)
+        print_rows(output, "Rejected" * bool(rejections), rejections)
+    if rejections:
+        raise typer.Exit(Exit.FAILED)
+
+
+async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
+    found, _ = await slashed.read()
+    wanted = {text.lower() for text in identifiers}
+    if unknown := sorted(wanted - {"0x" + slash.id.hex() for slash in found}):
+        raise invalid_config_error(
+            f"Operator set {slashed.key} has no slash {unknown[0]}: omit --veto to list them."
+        )
+    # The current and the pending slasher may have different vetoers, and an ID may be used in both.
+    account, exposures = (
+        slashed.context.account.address,
+        {each.slasher.address: each for each in slashed.exposures},
+    )
+    chosen, vetoers = [], set[Address]()
+    for slash in (slash for slash in found if "0x" + slash.id.hex() in wanted):
+        powers = exposures[slash.slasher].powers
+        vetoers.update(powers.vetoers if powers else [account])
+        if powers is None or account in powers.vetoers:
+            chosen.append(slash)
+    payer = slashed.payer("vetoer", tuple(sorted(vetoers)))
+    if remaining := [slash for slash in chosen if slash.stage is not Stage.VETOED]:
+        require_consent(f"Veto {len(remaining)} slashes? Their evidence cannot be used again.", yes)
+    for slash in remaining:
+        await payer.send(exposures[slash.slasher].slasher.call("veto", slash.id), "Vetoing")
+
+
+async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
+    """Execute the due slashes, and make the due payouts. Return the calls that reverted."""
+    payer, slasher, rejections = slashed.payer(), slashed.exposure.slasher, []
+
+    async def send(call: CallContract, label: str) -> None:
+        try:
+            await payer.send(call, label)
+        except RevertedError as error:
+            rejections.append({"step": label, "error": str(error)})
+
+    found, now = await slashed.read()
+    for slash in found:
+        if slash.slasher == slasher.address and slash.is_pending(now) and slash.executable_at <= now:
+            await send(slasher.call("execute", slash.id), f"Slashing {slash.operator}")
+    for payout in await slashed.payouts():
+        if payout.is_due:
+            await send(payout.call, f"Releasing the stake of slash {payout.number}")
+    return rejections
+
+
+def _payout_fields(payout: Payout) -> dict[str, Any]:
+    return {
+        "slash": payout.number,
+        "state": "due" if payout.is_due else "held",
+        "from block": payout.first_block,
+        "expected": format_timestamp(payout.expected_at),
+    }
