@@ -9,7 +9,8 @@ from aggregator.leader_rotation import WorkState
 from aggregator.metrics import COUNTER, GAUGE, define_metric
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.extensions.delivery.jobs.reports import ReportWork
-from hourglass.extensions.delivery.jobs.stream_feeds import STATES, StreamFeedWork
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.extensions.delivery.jobs.tracked_feed import STATES
 from hourglass.monitoring.metrics import bounded_label
 
 DELIVERIES = define_metric(

@@ -27,7 +27,8 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import Offer, ReimbursedFeedUpdate, evaluate_terms
-from hourglass.extensions.delivery.jobs.stream_feeds import MAX_VALUE_AGE_S, StreamFeedWork
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
 from hourglass.extensions.delivery.metrics import feed_metric_families
 from hourglass.extensions.delivery.sponsorship import classify_delivery_sponsor
 from hourglass.reasons import Reason

@@ -1,0 +1,240 @@
+"""The state of one stream's feed on one chain, and the rules that decide which keys are due. It performs no I/O."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+from aggregator.leader_rotation import RetryState, WorkState
+from aggregator.streams import ProvenStreamValue, StreamKey
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.table_rule import TableLimits
+from hourglass.extensions.delivery.contracts.reimbursement import (
+    VALUE_GRACE_S,
+    Offer,
+)
+from hourglass.extensions.delivery.contracts.stream_feed import (
+    FeedPrices,
+    abridge_keys,
+    describe_halt,
+    prices_in,
+)
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.feed_updates import NO_PRICE, PriceBound, TimedPrice
+from hourglass.workflow.identifiers import Address
+
+MAX_VALUE_AGE_S = 60.0
+"""Maximum age, in seconds, of a certified value that the job still sends. Feed contracts reject old values."""
+STATES = ("up to date", "due", "failing", "declined", "halted")
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingUpdate:
+    """The oldest due key at the time when this node first found it due."""
+
+    id: bytes
+    stored: TimedPrice
+    paid_at: int
+    """The start of the gas deposit's interval at that time."""
+
+
+@dataclass(frozen=True, slots=True)
+class Decline:
+    """The reason why this node does not update a feed."""
+
+    detail: str
+    is_unpaid: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class TrackedFeed:
+    """A stream and the state of its feed on one chain. Times are on the event loop's clock."""
+
+    key: StreamKey
+    value: ProvenStreamValue
+    """The stream's latest certified value."""
+    certified_at: float
+    progress: RetryState
+    is_due: bool = False
+    """True if an update was found to be needed, and the feed has not been read again since.
+
+    The flag stays set even if the price returns to its old level. Otherwise a fluctuating price would keep resetting
+    the timer after which a backup aggregator takes over.
+    """
+    consumer: Consumer | None = None
+    found: FeedPrices | None = None
+    """The feed contract's state when it was last read or updated. None if this node does not update this feed."""
+    bound: PriceBound | None = None
+    """The bounds of the contract at `bound_of`, or None if no price can halt it."""
+    bound_of: Address | None = None
+    limits: TableLimits = field(default_factory=TableLimits)
+    """The limits that the contract at `bound_of` sets for an operator table."""
+    outliers: dict[bytes, int] = field(default_factory=dict)
+    """For each key, the time of the latest value that could halt the feed. The key is due until the feed is past that
+    value, even if the price has returned, so that a third party cannot submit it later.
+    """
+    read_at: float = float("-inf")
+    offer: Offer = field(default_factory=lambda: Offer("The gas deposit has not been read."))
+    """The terms of the creator's gas deposit when the feed was last read."""
+    paid_from: float = float("-inf")
+    """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
+    declined: Decline | None = None
+    """The outcome of the last complete attempt, if this node declined the update."""
+    waiting: WaitingUpdate | None = None
+    previous: ProvenStreamValue | None = None
+    """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
+    previous_until: float = float("-inf")
+    """The time at which `previous` becomes too old to send."""
+    leading: ProvenStreamValue = field(init=False)
+    """The latest value of the newest execution that still ticks. The leader of that execution's phase updates the feed,
+    because its bounty pays for the gas that a deposit does not reimburse.
+    """
+
+    def __post_init__(self) -> None:
+        self.leading = self.value
+
+    def advance(self, value: ProvenStreamValue, now: float) -> None:
+        """Record the stream's next value."""
+        # The values of overlapping executions alternate, and the leader must not change with each of them.
+        has_stopped = value.time > self.leading.time + max(MAX_VALUE_AGE_S, 2 * value.interval_s)
+        if has_stopped or value.proof.execution_number >= self.leading.proof.execution_number:
+            if value.execution_id != self.leading.execution_id:
+                self.progress.turn = None
+            self.leading = value
+        old, new = self.value.proof.tree, value.proof.tree
+        has_other_keys = old is not None and new is not None and old.keys.ids != new.keys.ids
+        self.previous = self.value if has_other_keys and self.value.table == value.table else None
+        self.previous_until = self.certified_at + VALUE_GRACE_S
+        self.value, self.certified_at = value, now
+        self.expire_previous(now)
+        if self.bound is not None and self.stored is not None:
+            for id, latest in self.prices.items():
+                known = self.stored.get(id, NO_PRICE)
+                if known.time and self.bound.is_outlier(latest.price, known.price):
+                    self.outliers[id] = latest.time
+
+    def expire_previous(self, now: float) -> None:
+        """Forget the previous tick if it is too old to send."""
+        if now > self.previous_until:
+            self.previous = None
+
+    @property
+    def stored(self) -> Mapping[bytes, TimedPrice] | None:
+        """The feed's prices, or None if this node does not update this feed."""
+        return None if self.found is None else self.found.stored
+
+    @property
+    def out_of_bounds(self) -> frozenset[bytes]:
+        """The keys whose prices would have changed nothing when the feed was last read."""
+        return frozenset() if self.found is None else self.found.out_of_bounds
+
+    @property
+    def prices(self) -> dict[bytes, TimedPrice]:
+        """The newest price of each chosen key in the last two ticks, ordered by ID on every aggregator."""
+        earlier = {} if self.previous is None else prices_in(chosen_proof(self.previous))
+        return dict(sorted((earlier | prices_in(chosen_proof(self.value))).items()))
+
+    def due_keys(self, known: Mapping[bytes, TimedPrice] | None) -> list[bytes]:
+        """Return the IDs to update in a feed that holds `known`, the oldest first."""
+        return [] if known is None else self._due_among(self.prices, known)
+
+    def _due_among(
+        self, prices: Mapping[bytes, TimedPrice], known: Mapping[bytes, TimedPrice]
+    ) -> list[bytes]:
+        """Return the due IDs. Those with an outlier come first, because readers may be getting a wrong price."""
+        if (rule := self.value.rule) is None:
+            return []
+        urgent = (id for id, new in prices.items() if self._is_urgent(id, new, known))
+        return list(dict.fromkeys((*urgent, *rule.due_keys(prices, known))))
+
+    def _is_urgent(self, id: bytes, new: TimedPrice, known: Mapping[bytes, TimedPrice]) -> bool:
+        return 0 < known.get(id, NO_PRICE).time < self.outliers.get(id, 0) <= new.time
+
+    def take_second_call(self, due: list[bytes], now: float) -> None:
+        """Stop waiting for the deposit's interval if a halt is due, or if another relayer passed over a due key."""
+        stored, waiting = self.stored or {}, self.waiting
+        if not due:
+            self.waiting = None
+            return
+        if waiting is None or waiting.id not in due or stored.get(waiting.id, NO_PRICE) != waiting.stored:
+            waiting = self.waiting = WaitingUpdate(due[0], stored.get(due[0], NO_PRICE), self.offer.paid_at)
+        is_passed_over = waiting.paid_at != self.offer.paid_at
+        if self.offer.has_second_call and (is_passed_over or self._has_urgent(due)):
+            self.offer, self.paid_from = replace(self.offer, wait_s=0), now
+
+    def can_halt_early(self, now: float) -> bool:
+        """Return True if this node waits for the deposit's interval, although a halt could take its second call."""
+        is_waiting = self.offer.wait_s > 0 and now < self.paid_from
+        return is_waiting and self.offer.has_second_call and self._has_urgent(self.sendable_keys())
+
+    def _has_urgent(self, due: list[bytes]) -> bool:
+        return bool(due) and self._is_urgent(due[0], self.prices[due[0]], self.stored or {})
+
+    def sendable_keys(self) -> list[bytes]:
+        """Return the due IDs whose update would change the feed, the oldest first."""
+        return [id for id in self.due_keys(self.stored) if id not in self.out_of_bounds]
+
+    def choose_tick(self, due: list[bytes]) -> tuple[ProvenStreamValue, list[bytes]]:
+        """Return the newest tick that has the oldest due key, and the due keys that this tick can update."""
+        tree, rule = self.value.proof.tree, self.value.rule
+        if tree is None or rule is None:
+            return self.value, due
+        value = self.value if self.previous is None or due[0] in tree.keys.positions else self.previous
+        useful = set(self._due_among(prices_in(chosen_proof(value)), self.stored or {}))
+        return value, [id for id in due if id in useful]
+
+    def can_wait_for_deposit(self, now: float) -> bool:
+        """Return True unless the latest value will be too old for the gas deposit when its interval ends."""
+        return self.paid_from <= max(now, self.certified_at + VALUE_GRACE_S)
+
+    @property
+    def needs_update(self) -> bool:
+        """True if the feed should be updated with the stream's latest value, according to the feed's update rule."""
+        return bool(self.due_keys(self.stored))
+
+    @property
+    def key_problem(self) -> str:
+        """A description of the values that are halted or cannot be updated, or ""."""
+        tree, rule = self.value.proof.tree, self.value.rule
+        if rule is None or self.found is None:
+            return ""
+        if self.found.halted:
+            return describe_halt(self._names(sorted(self.found.halted)))
+        beyond = [id for id in self.due_keys(self.stored) if id in self.out_of_bounds]
+        if tree is None:
+            return "The feed's bounds do not allow the latest value." if beyond else ""
+        if skipped := self._names(beyond):
+            return f"The feed's bounds do not allow the latest value of {abridge_keys(skipped)}."
+        if (missing := len(rule.keys) - len(rule.select(tree.keys.ids))) > 0:
+            return (
+                f"The latest tick lacks {missing} of the {len(rule.keys)} keys in `deliver_when`. Compare them with "
+                "the output of `hourglass stream`."
+            )
+        return ""
+
+    def _names(self, ids: Iterable[bytes]) -> list[str]:
+        """Return the names of those keys that the latest tick has."""
+        if (tree := self.value.proof.tree) is None:
+            return []
+        return [tree.keys.names[tree.keys.positions[id]] for id in ids if id in tree.keys.positions]
+
+    @property
+    def is_unpaid(self) -> bool:
+        """True if the creator has a gas deposit for this feed, but its balance or limits keep an update out."""
+        declined = self.declined if self.progress.state is WorkState.DECLINED else None
+        return self.offer.account is not None and declined is not None and declined.is_unpaid
+
+    @property
+    def state(self) -> str:
+        """The feed's state for status reports and metrics: one of `STATES`."""
+        if self.progress.state is WorkState.DECLINED:
+            return "declined"
+        if self.found is not None and self.found.halted and not self.progress.error:
+            return "halted"
+        if self.progress.error or self.key_problem:
+            return "failing"
+        return "due" if self.needs_update else "up to date"
+
+
+def chosen_proof(value: ProvenStreamValue) -> StreamProof:
+    """Return a value's proof. For a keyed stream, it covers the chosen keys that the tick has."""
+    proof, rule = value.proof, value.rule
+    return proof if proof.tree is None or rule is None else proof.with_keys(rule.select(proof.tree.keys.ids))
