@@ -1,6 +1,8 @@
 """Checks that the network's aggregators can run a workflow, before it is registered."""
 
 import asyncio
+from collections.abc import Iterator
+from dataclasses import dataclass
 
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.operations.network_config import NetworkConfig, read_access_token
@@ -8,41 +10,70 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.alarms import UNTIL_FEATURE
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
-from hourglass.workflow.series import alarm_plan_of, depth_of
+from hourglass.workflow.series import alarm_plan_of, decode_continuous_metadata, depth_of
 from hourglass.workflow.tick_depth import DEPTH_FEATURE, read_delay_s
+from hourglass.workflow.update_rule_markers import RULES_FEATURE, details_marker
 
 RULE = "unchecked_aggregators"
+
+
+@dataclass(frozen=True, slots=True)
+class _Need:
+    feature: str
+    """The entry in an aggregator's `features`."""
+    danger: str
+    """A sentence, without its full stop, about the aggregators that lack the feature."""
+    is_required: bool = False
 
 
 async def check_aggregators(network: NetworkConfig, definition: WorkflowDefinition) -> list[Finding]:
     """Return a warning if the workflow needs a feature, and some aggregators could not be asked about it.
 
-    An aggregator that ignores a `depth` also gets a warning. Raises ConfigError if an aggregator would ignore alarms.
+    An aggregator that ignores a `depth` or a part of `deliver_when` also gets a warning. Raises ConfigError if an
+    aggregator would ignore alarms.
     """
-    streams = [phase.name for phase in definition.phases if alarm_plan_of(phase)]
-    if not streams:
+    needs = list(_find_needs(definition))
+    if not needs:
         return []
     token, urls = read_access_token(network), network.aggregators
     statuses = await asyncio.gather(*(asyncio.to_thread(fetch_status, url, token) for url in urls))
-    danger = f"Aggregators of release 0.6.0 or earlier would ignore the alarms of phase {streams[0]!r}"
-    depth = max(depth_of(phase) for phase in definition.phases if alarm_plan_of(phase))
     findings = []
     for url, status in zip(urls, statuses, strict=True):
         features = (status or {}).get("features")
-        if status is not None and not (isinstance(features, list) and UNTIL_FEATURE in features):
-            raise invalid_config_error(f"{danger}, and {url} is one of them: ask its operator to upgrade.")
-        if depth and isinstance(features, list) and DEPTH_FEATURE not in features:
-            text = (
-                f"The aggregator {url} runs release 0.7.0, which ignores `depth`. It gives an action up to "
-                f"{read_delay_s(depth)} s less to take effect before the same alarm acts again: ask its operator to "
-                "upgrade."
-            )
+        for need in needs:
+            if status is None or (isinstance(features, list) and need.feature in features):
+                continue
+            text = f"{need.danger}, and {url} is one of them: ask its operator to upgrade."
+            if need.is_required:
+                raise invalid_config_error(text)
             findings.append(Finding(Severity.WARNING, "outdated_aggregator", text))
     silent = [url for url, status in zip(urls, statuses, strict=True) if status is None]
     if urls and not silent:
         return findings
     cause = f"{', '.join(silent)} returned no status" if urls else "the network file has no `aggregators`"
-    return [
-        *findings,
-        Finding(Severity.WARNING, RULE, f"{danger}, and {cause}: ask the AVS which release they run."),
-    ]
+    text = f"{needs[0].danger}, and {cause}: ask the AVS which release they run."
+    return [*findings, Finding(Severity.WARNING, RULE, text)]
+
+
+def _find_needs(definition: WorkflowDefinition) -> Iterator[_Need]:
+    """Yield the features that the workflow uses, starting with the most important."""
+    if alarms := [phase for phase in definition.phases if alarm_plan_of(phase)]:
+        danger = (
+            f"Aggregators of release 0.6.0 or earlier would ignore the alarms of phase {alarms[0].name!r}"
+        )
+        yield _Need(UNTIL_FEATURE, danger, is_required=True)
+    if depth := max(map(depth_of, alarms), default=0):
+        yield _Need(
+            DEPTH_FEATURE,
+            f"Aggregators of release 0.7.0 ignore `depth`, which gives an action up to {read_delay_s(depth)} s less "
+            "to take effect before the same alarm acts again",
+        )
+    for phase in definition.phases:
+        rule = decode_continuous_metadata(phase.metadata).deliver_when if phase.is_stream else None
+        if rule is not None and details_marker(rule):
+            move = f"a move of {rule.deviation / 100:g}%" if rule.deviation else "any move"
+            yield _Need(
+                RULES_FEATURE,
+                f"Aggregators of release 0.7.0 or earlier spend more gas than `deliver_when` asks for, because they "
+                f"update every value of phase {phase.name!r} after {move} or {rule.heartbeat_s:,} s",
+            )

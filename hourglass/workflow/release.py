@@ -67,7 +67,7 @@ def phase_with_release(phase: PhaseDefinition, digest: bytes | None) -> PhaseDef
         return replace(phase, metadata=metadata)
     if PLANS[phase.phase_type].ticks:
         interval_s, updates, reducer = _decode_ticks(metadata)
-        marked = abi.encode(_TICKS_ABI, [interval_s, updates, reducer + b" release=" + digest.hex().encode()])
+        marked = abi.encode(_TICKS_ABI, [interval_s, updates, reducer + _reducer_suffix(digest)])
     else:
         marked = metadata + RELEASE_MARKER + digest
     if len(marked) > MAX_METADATA_BYTES:
@@ -77,6 +77,16 @@ def phase_with_release(phase: PhaseDefinition, digest: bytes | None) -> PhaseDef
             "MetadataTooLarge",
         )
     return replace(phase, metadata=marked)
+
+
+def excess_with_release(metadata: bytes) -> int:
+    """Return the number of bytes by which a CONTINUOUS phase's metadata would exceed its limit with a digest."""
+    name = _decode_ticks(metadata)[2] + _reducer_suffix(bytes(DIGEST_BYTES))
+    return len(abi.encode(_TICKS_ABI, [0, 0, b""])) + len(name) - MAX_METADATA_BYTES
+
+
+def _reducer_suffix(digest: bytes) -> bytes:
+    return b" release=" + digest.hex().encode()
 
 
 def _split(phase: PhaseDefinition) -> tuple[bytes, bytes | None]:

@@ -1,15 +1,14 @@
 """Compiles the `tolerance` option of a phase, and checks it against the handler's type and the reducer."""
 
 from collections.abc import Mapping
-from decimal import Decimal
 from typing import Any, TypeAlias
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.distance_option import DistanceOption, scale_distance, split_distance
 from hourglass.workflow.field_reducers import CompositeReducer
 from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.merkle import merkle_root
-from hourglass.workflow.phase_arguments import BASIS_POINTS_PER_PERCENT, PERCENT
 from hourglass.workflow.reducers import ALL_BPS, Reducer, concatenation, intersection, majority, total, union
 from hourglass.workflow.struct_layout import Layout
 from hourglass.workflow.tolerance import (
@@ -22,9 +21,8 @@ from hourglass.workflow.tolerance import (
     ValueTolerance,
     parse_tolerance,
 )
-from hourglass.workflow.value_codecs import fits_int256
 
-ToleranceOption: TypeAlias = str | int | tuple[str, int] | Mapping[str, Any]
+ToleranceOption: TypeAlias = DistanceOption | Mapping[str, Any]
 ACCUMULATING_REDUCERS = (total.name, concatenation.name, merkle_root.name, "vote_counts")
 """The built-in reducers whose result differs from the observations even if those are all equal."""
 
@@ -125,19 +123,11 @@ def _sorts_items(reducer: Reducer[Any]) -> bool:
 
 
 def _parse_distance(option: Any, where: str) -> Distance:
-    match option:
-        case (share, absolute):
-            pass
-        case str():
-            share, absolute = option, 0
-        case _:
-            share, absolute = "0%", option
-    percent = PERCENT.fullmatch(share) if isinstance(share, str) else None
-    bps = Decimal(percent[1]) * BASIS_POINTS_PER_PERCENT if percent else Decimal(-1)
-    is_absolute_valid = type(absolute) is int and absolute >= 0 and fits_int256(absolute)
-    if not (is_absolute_valid and 0 <= bps < ALL_BPS and bps == int(bps)):
+    parsed = split_distance(option)
+    if parsed is None or parsed[0] >= ALL_BPS:
         raise DefinitionError(
             f'{where} is {option!r}; write a share from "0.01%" to "99.99%", a distance such as 5, both as '
             '("1%", 5), or "exact".'
         )
-    return Distance(int(bps), absolute)
+    bps, amount = parsed
+    return Distance(bps, scale_distance(amount, None, where))

@@ -45,7 +45,7 @@ def describe_late_updates(feed: DeclaredFeed, phase: PhaseDefinition) -> str:
     if plan.deliver_when is None:
         return ""
     # An update waits for the first tick at or after the heartbeat.
-    period_s = -(-plan.deliver_when.heartbeat_s // plan.interval_s) * plan.interval_s
+    period_s = -(-max(plan.deliver_when.heartbeats_s) // plan.interval_s) * plan.interval_s
     if period_s < stale_s:
         return ""
     return (

@@ -37,8 +37,8 @@ class Covered:
     is_feed: bool = True
     replaces: tuple[Address, ...] = ()
     """The feed's predecessors, on any chain."""
-    heartbeat_s: int = 0
-    """The age at which aggregators update the feed, or 0 if they never do."""
+    heartbeats_s: frozenset[int] = frozenset()
+    """The ages at which aggregators update the feed's keys. Empty if they never do."""
 
 
 def find_covered(
@@ -56,18 +56,18 @@ def find_covered(
                 tuple(map(Address.parse, feed.config.replaces)),
             )
             covered.append(
-                Covered(label, _address_of(feed), replaces=replaces, heartbeat_s=_heartbeat_s(phase))
+                Covered(label, _address_of(feed), replaces=replaces, heartbeats_s=_heartbeats_s(phase))
             )
         else:
             has_results = True
     for definition in definitions:
         for (index, chain_id), consumer in consumer_slots(definition, site.source.chain.chain_id).items():
             if chain_id == chain.chain_id and definition.phases[index].is_stream:
-                label, heartbeat_s = (
+                label, heartbeats_s = (
                     f"the updates of {consumer.account}",
-                    _heartbeat_s(definition.phases[index]),
+                    _heartbeats_s(definition.phases[index]),
                 )
-                covered.append(Covered(label, _constant(consumer.account), heartbeat_s=heartbeat_s))
+                covered.append(Covered(label, _constant(consumer.account), heartbeats_s=heartbeats_s))
             elif chain_id == chain.chain_id:
                 has_results = True
     if has_results and site.destination_id is not None:
@@ -75,9 +75,9 @@ def find_covered(
     return covered
 
 
-def _heartbeat_s(stream: PhaseDefinition) -> int:
+def _heartbeats_s(stream: PhaseDefinition) -> frozenset[int]:
     rule = decode_continuous_metadata(stream.metadata).deliver_when
-    return 0 if rule is None else rule.heartbeat_s
+    return frozenset() if rule is None else rule.heartbeats_s
 
 
 def _address_of(feed: DeclaredFeed) -> Callable[[], Address | None]:
@@ -98,8 +98,8 @@ async def plan_gas(plan: Plan, site: Site, budget: GasBudget, covered: Sequence[
     updates_per_day = 0
     for contract in covered:
         interval_s = await planner.plan_cover(contract)
-        if contract.heartbeat_s:
-            updates_per_day += DAY_S // max(contract.heartbeat_s, interval_s)
+        wanted = sum(DAY_S // age_s for age_s in contract.heartbeats_s)
+        updates_per_day += min(wanted, DAY_S // max(interval_s, 1))
         await planner.note_replaced(contract)
     await planner.note_low_limits(updates_per_day)
 
@@ -108,7 +108,7 @@ async def note_uncovered(plan: Plan, site: Site, covered: Sequence[Covered]) -> 
     """Name the feeds whose updates nobody pays for, on a chain without a declared deposit. Raises ChainError."""
     payer = site.target
     for contract in covered:
-        if not contract.heartbeat_s:
+        if not contract.heartbeats_s:
             continue
         if (address := contract.address()) is not None:
             deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
@@ -243,10 +243,10 @@ class _GasPlanner:
                     lambda: self._send("setTarget", contract.address(), max_gas, interval_s),
                 )
             )
-        if 0 < contract.heartbeat_s < interval_s:
+        if 0 < (heartbeat_s := min(contract.heartbeats_s, default=0)) < interval_s:
             self.plan.notes.append(
                 f"! The gas deposit on chain {self._chain_id} pays for {contract.label} only every {interval_s} s, but "
-                f"`or_older_than` is {contract.heartbeat_s} s. Lower the deposit's `interval_s` in `funding`."
+                f"`or_older_than` is {heartbeat_s} s. Lower the deposit's `interval_s` in `funding`."
             )
         return interval_s
 

@@ -101,7 +101,7 @@ def estimate_month(
             update = Cost(FEED_UPDATE.gas_at_prices(tariff.storage))
             action += update
             if rule := decode_continuous_metadata(stream.metadata).deliver_when:
-                idle += update.times(len(schedules) * MONTH_S / rule.heartbeat_s)
+                idle += update.times(len(schedules) * sum(MONTH_S / age_s for age_s in rule.heartbeats_s))
     return MonthlyCosts(
         round(executions), idle, action if action.gas else None, ticking.times(executions).gas
     )
