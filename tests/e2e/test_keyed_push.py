@@ -25,7 +25,12 @@ oracle = Workflow("oracle")
 
 @oracle.continuous(
     operator_set=1, threshold="66.67%", timeout="3h", interval="1s", keep="latest", max_keys=50, deliver_to={feeds},
-    deliver_when=moved_by("1%", or_older_than="1d", keys={chosen}),
+    deliver_when=[
+        moved_by("1%", or_older_than="1d", keys={chosen}),
+        moved_by(10, or_older_than="1d", keys=["K9"]),
+        moved_by("10.01%", or_older_than="2d", keys=["K10"]),
+        moved_by(("1%", 11), or_older_than="1d", keys=["K11"]),
+    ],
 )
 async def prices(ctx: Context) -> dict[str, int]:
     return {{"WILD": {wild}, "K0": 100}} | {{f"K{{number}}": {price} for number in range(1, 20)}}
@@ -55,7 +60,7 @@ def write(drill: Drill, price: int, wild: int) -> None:
     feeds = None
     if drill.feeds:
         feeds = f'["{drill.feeds[0]}", Consumer("{drill.feeds[1]}", chain_id={drill.chains[1].chain_id})]'
-    source = KEYED.format(feeds=feeds, chosen=CHOSEN, price=price, wild=wild)
+    source = KEYED.format(feeds=feeds, chosen=CHOSEN[:-3], price=price, wild=wild)
     (drill.folder / "project" / "workflow.py").write_text(source)
 
 
@@ -124,7 +129,7 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
         by_hand = "--feed", drill.feeds[1], "--key", "K1", "--key", "K12", "--once", *drill.chain_options[1]
         assert list((await drill.in_project("stream", "oracle", *by_hand))["values"]) == ["K12"]
 
-        unmoved = await values(drill, 0, "K0")
+        unmoved = await values(drill, 0, "K0", "K10", "K11")
         write(drill, 110, 1_000)
         assert not (await drill.in_project("release", "publish", code=4))["registered"]
         await drill.advance(DELAY_S + 1)
@@ -133,10 +138,10 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
         execution = handover["replacement"]
         upgraded = dict.fromkeys(CHOSEN, "110") | {"K0": "100", "WILD": None}
         for index, options in enumerate(drill.chain_options):
-            await until_answers(drill, index, dict(upgraded))
+            await until_answers(drill, index, upgraded | {"K10": "100", "K11": "100"})
             shown = await drill.ask("consumer", adapters[index]["adapter"], *options)
             assert (shown["answer"], shown["policy"]) == ("110", drill.policies[index])
-        assert await values(drill, 0, "K0") == unmoved
+        assert await values(drill, 0, "K0", "K10", "K11") == unmoved
         await until_explained(drill, execution, "has halted WILD")
         assert list((await drill.ask("consumer", drill.feeds[0], "--key", "WILD"))["halted keys"]) == ["WILD"]
 

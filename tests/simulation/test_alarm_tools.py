@@ -6,6 +6,7 @@ from simulation.injected.stage import Stage
 from simulation.keeper_network import keeper
 from simulation.test_replay import replayed, verdicts
 from simulation.virtual_http import on_virtual_time_with_http
+from unit.workflow.test_update_rules import TIERS, define
 from waiting import on_virtual_time
 
 from hourglass.errors import ConfigError
@@ -60,6 +61,9 @@ async def test_an_aggregator_that_would_ignore_alarms_prevents_the_registration(
         await Stage(network).until_up()
         current = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
         assert await check_aggregators(network_with(current), definition) == []
+        assert await check_aggregators(network_with(old), define(TIERS[0])) == []
+        (wasteful,) = await check_aggregators(network_with(current, old), define(TIERS))
+        assert (wasteful.rule, old in wasteful.text) == ("outdated_aggregator", True)
         with pytest.raises(ConfigError, match=old):
             await check_aggregators(network_with(current, old), definition)
         for unknown in (network_with(), network_with(current, private)):

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from real_safe import RealSafe
 from safe_commands import SafeUser
+from unit.workflow.test_update_rules import define, hourly
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.certificate.digests import definition_hash
@@ -215,6 +216,7 @@ async def test_a_policy_finds_a_tolerance_wherever_the_compiler_puts_it(
     ticking = (
         encode_continuous_metadata(5, 3, name),
         stream(),
+        define(hourly(("1%", 50)), int, tolerance=5, sign_definition=True).phases[0].metadata,
         stream(rule, format=StreamFormat.WITH_DEFINITION),
         stream(format=StreamFormat.WITH_DEFINITION, until=True, max_backoff_s=604_800),
     )

@@ -174,6 +174,26 @@ def test_one_tick_is_split_to_fit_the_gas_limit_and_the_deposit(deposit_gas: int
     assert sorted(scene.stored) == list("abcdefg")
 
 
+def test_noise_near_zero_costs_no_update_while_another_rule_keeps_its_heartbeat(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    rules = [
+        moved_by("1%", or_older_than="40s", keys=["a"]),
+        moved_by(("1%", 5), or_older_than="1h", keys=["b"]),
+    ]
+    (phase,) = define(dict[str, int], deliver_when=rules).compile().phases
+    monkeypatch.setitem(globals(), "RULE", decode_continuous_metadata(phase.metadata).deliver_when)
+    scene = Scene()
+
+    async def story() -> None:
+        for rate in (0, 1, -4, 4, 2, -5):
+            await scene.stream(CALM | {"b": rate}, 18)
+
+    assert scene.play(story)["state"] == "up to date"
+    assert [keys for _, keys in scene.updates] == ["ab", "a", "a", "b"]
+    assert scene.stored["b"][0] == -5
+
+
 def test_each_key_has_its_own_deviation_and_heartbeat() -> None:
     scene = Scene()
 
