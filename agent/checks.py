@@ -43,7 +43,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.observation_limits import observation_limit
-from hourglass.workflow.phase_tolerance import find_deviation, has_tolerance
+from hourglass.workflow.phase_tolerance import compares_own_observation, find_deviation
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.speculation import (
@@ -424,7 +424,7 @@ def check_proposal(proposal: Proposal, snapshot: ChainSnapshot, identity: Identi
 
 def check_tolerance(phase: PhaseDefinition, observed: bytes | None, result: bytes) -> Rejection | None:
     """Check that a reduced result is within the phase's tolerance of this operator's own observation."""
-    if not has_tolerance(phase):
+    if not compares_own_observation(phase):
         return None
     deviation = "it has no observation" if observed is None else find_deviation(phase, observed, result)
     if deviation is None:

@@ -10,7 +10,7 @@ import structlog
 
 from agent.checks import ChainSnapshot
 from agent.stream_values import encode_signed_value, median_count_after_tick
-from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
+from hourglass.certificate.keyed_reduction import KeysDisputedError, decode_reports, reduce_keyed
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import LogRateLimiter
@@ -20,6 +20,7 @@ from hourglass.secrets.host_paths import hide_paths
 from hourglass.secrets.redaction import redact_for_publication
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.keyed.observations import decode_vector
+from hourglass.workflow.phase_tolerance import key_tolerance_of
 from hourglass.workflow.reducers import Weighed
 from hourglass.workflow.streams import RETAINED_TICKS
 from messages.fields import MAX_DETAIL_CHARACTERS
@@ -73,11 +74,15 @@ class KeyedTicks:
         return observation if dropped is None else replace(observation, dropped=dropped)
 
     def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes:
-        """Return the value to sign for a verified proposal. Raises HandlerError(REDUCER_FAILED)."""
+        """Return the value to sign for a verified proposal. Raises HandlerError if no key has a value."""
         view, tick = snapshot.view, proposal.slot.tick
         reports = decode_reports(proposal.observations, snapshot.table)
         try:
-            tree = reduce_keyed(reports, snapshot.table, view.consensus_threshold)
+            tree = reduce_keyed(
+                reports, snapshot.table, view.consensus_threshold, key_tolerance_of(snapshot.phase)
+            )
+        except KeysDisputedError as error:
+            raise HandlerError(Reason.OUTSIDE_TOLERANCE, f"{error}.") from error
         except ValueError as error:
             raise HandlerError(Reason.REDUCER_FAILED, f"{error}.") from error
         count = median_count_after_tick([Weighed(one.observed.certified, one.stake) for one in reports], tick)

@@ -377,8 +377,11 @@ class Reason(Enum):
     KEY_STALE = (
         "key_stale", Fault.AUTHOR,
         "A keyed stream's recent values lack a key.",
-        "Too few operators report the key, because its source is down or the handler drops its value as invalid.",
-        "Check the key's source with the operators that do not report it. `hourglass why EXECUTION` names them.",
+        (
+            "Too few operators report the key, because its source is down or the handler drops its value as invalid. "
+            "Or no quorum observes it within the stream's tolerance."
+        ),
+        "Check the key's source with the operators that lack it or deviate. `hourglass why EXECUTION` names them.",
     )
     KEYS_DROPPED = (
         "keys_dropped", Fault.AUTHOR,

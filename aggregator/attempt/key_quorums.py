@@ -9,9 +9,10 @@ from collections.abc import Iterable, Set
 
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.digests import SignedObservation
-from hourglass.certificate.keyed_reduction import decode_reports, reporter_sets
+from hourglass.certificate.keyed_reduction import could_gain_key, decode_reports, reporter_sets
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.identifiers import Address, StakeWeight
+from hourglass.workflow.phase_tolerance import key_tolerance_of
 
 
 def should_wait_for_keys(
@@ -19,9 +20,12 @@ def should_wait_for_keys(
 ) -> bool:
     """Return True if the tick should wait for the observations of `awaited`.
 
-    A key counts only if half of a quorum has reported it, so that invented keys cause no wait.
+    Without a tolerance, a key counts only if half of a quorum has reported it, so that invented keys cause no wait.
     """
     table, threshold = terms.table, terms.phase.consensus_threshold
+    reports = decode_reports(observations, table)
+    if (tolerance := key_tolerance_of(terms.phase)) is not None:
+        return could_gain_key(reports, table, threshold, tolerance, awaited)
 
     def has_quorum(operators: Set[Address], factor: int = 1) -> bool:
         weights = [StakeWeight(factor * weight) for weight in table.weight_of(operators)]
@@ -29,5 +33,5 @@ def should_wait_for_keys(
 
     return any(
         not has_quorum(reporters) and has_quorum(reporters, factor=2) and has_quorum(reporters | awaited)
-        for reporters in reporter_sets(decode_reports(observations, table))
+        for reporters in reporter_sets(reports)
     )

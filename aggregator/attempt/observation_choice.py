@@ -12,6 +12,7 @@ from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.observation_limits import ENTRY_BYTES, room_for_observations
+from hourglass.workflow.phase_tolerance import key_tolerance_of
 
 
 def choose_observers(
@@ -36,7 +37,8 @@ def choose_observers(
         )
 
     observers = observations.keys()
-    if not with_set_key:
+    # A key may need any observation, and outdated agents cannot sign under a keyed tolerance anyway.
+    if not with_set_key or key_tolerance_of(terms.phase) is not None:
         return observers
     with_account = observers - with_set_key
     if outdated:

@@ -18,8 +18,9 @@ from enum import Enum
 from aggregator.attempt.events import ProofCostRead
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import MAX_TICK_RETRIES_PER_S, TimingConfig
-from hourglass.workflow.aggregator_order import fallback_timeout_s
+from hourglass.workflow.aggregator_order import fallback_timeout_s, key_wait_s
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phase_tolerance import key_tolerance_of
 
 WEI_PER_SECOND = 10**14
 """The gas saving that justifies waiting one second for late signatures: 0.0001 ether."""
@@ -35,7 +36,7 @@ GRACE_TURN_DIVISOR = 4
 A longer wait could make a backup aggregator take over while the leader is still waiting for late signatures.
 """
 KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S = 3, 1.0
-"""A tick of a keyed stream waits for its keys' quorums for at most 1/3 of its duration, and at most 1 s.
+"""Without a tolerance, a keyed tick waits for its keys' quorums for at most 1/3 of its duration, and at most 1 s.
 
 Together with `gather_s`, the wait must stay below `fallback_hold_s`, after which agents sign a backup's proposal.
 """
@@ -88,6 +89,7 @@ class SlotTimers:
     proof_cost: ProofCostRead | None = None
     """The gas cost of proving non-signers, or None until the cost has been read from the chain."""
     _grace_started_at: dict[GracePeriod, float] = field(default_factory=dict)
+    _key_wait_ends_at: float = float("inf")
     _has_requested_cost: bool = False
     _requested_at: float | None = None
     """Time of the oldest request that has had no response yet."""
@@ -108,10 +110,16 @@ class SlotTimers:
         gather_s = self.pace.gather_s if self.terms.phase.consensus_threshold else self.pace.gather_any_s
         return self._has_elapsed(period, gather_s, now)
 
-    def has_key_grace_expired(self, now: float) -> bool:
-        """Return True if the wait for the quorums of a tick's keys has expired. The first call starts the wait."""
-        lasts_s = min(self.length_s / KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S)
-        return self._has_elapsed(GracePeriod.KEYS, lasts_s, now)
+    def has_key_grace_expired(self, now: float, elapsed_s: float) -> bool:
+        """Return True if the wait for the quorums of a tick's keys has expired. The first call starts the wait.
+
+        With a tolerance, the wait follows `elapsed_s`, the tick's age, which no operator shortens by responding early.
+        """
+        if key_tolerance_of(self.terms.phase) is None:
+            lasts_s = min(self.length_s / KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S)
+            return self._has_elapsed(GracePeriod.KEYS, lasts_s, now)
+        self._key_wait_ends_at = min(self._key_wait_ends_at, now + key_wait_s(elapsed_s, self.length_s))
+        return self._has_passed(self._key_wait_ends_at, now)
 
     def is_proposer_late(self, now: float) -> bool:
         """Return True if the leader of a tick has timed out. The first call starts the timeout."""
@@ -177,7 +185,9 @@ class SlotTimers:
         self.next_request_at, self._condition_backoff, self._last_request_at = now, 1, None
 
     def _has_elapsed(self, period: GracePeriod, lasts_s: float, now: float) -> bool:
-        until = self._grace_started_at.setdefault(period, now) + lasts_s
+        return self._has_passed(self._grace_started_at.setdefault(period, now) + lasts_s, now)
+
+    def _has_passed(self, until: float, now: float) -> bool:
         if now >= until:
             return True
         self.wake_at = min(self.wake_at, until)

@@ -28,7 +28,7 @@ sign without a proposal.
 class Proposer:
     """This aggregator's proposals for one slot. `recovery` is given if the slot is a tick of a keyed stream."""
 
-    __slots__ = ("_leader_rounds", "_may_wait_for_keys", "_proposed_at", "_recovery", "proposal")
+    __slots__ = ("_examined", "_leader_rounds", "_may_wait_for_keys", "_proposed_at", "_recovery", "proposal")
 
     def __init__(self, terms: AttemptContext, slot: ObservationSlot, recovery: TreeRecovery | None) -> None:
         self.proposal: Proposal | SeriesProposal | None = None
@@ -41,6 +41,8 @@ class Proposer:
         self._recovery = recovery
         self._may_wait_for_keys = recovery is not None
         """True in a tick of a keyed stream, until its wait for the keys' quorums has ended or proved unnecessary."""
+        self._examined = 0
+        """The number of observations at the latest check of the keys, which is too costly for every message."""
 
     def on_proposal_signed(self, proposal: Proposal | SeriesProposal) -> Effects:
         """Record this node's newly signed proposal and return the effect that publishes it."""
@@ -62,7 +64,7 @@ class Proposer:
             case AgreementMode.HANDLER:
                 return ()
             case AgreementMode.OBSERVATIONS:
-                if not self._is_observation_collection_done(responses, now):
+                if not self._is_observation_collection_done(responses, now, clock):
                     return ()
                 if self._recovery is not None and not self._recovery.expected:
                     self._recovery.expected = responses.chosen_observations
@@ -111,7 +113,7 @@ class Proposer:
             return self.proposal is None and not _is_round_used(responses, current)
         return Reason.RESULT_SIGNED in responses.rejections.values() and responses.is_quorum_unreachable
 
-    def _is_observation_collection_done(self, responses: SlotResponses, now: float) -> bool:
+    def _is_observation_collection_done(self, responses: SlotResponses, now: float, clock: float) -> bool:
         """Return True if the node may stop waiting for observations.
 
         A quorum must have sent observations, and the grace period for the other operators must be over. A keyed
@@ -124,10 +126,15 @@ class Proposer:
             missing -= responses.presence.observers.absent_at(responses.slot.tick)
         if missing and not responses.timers.has_grace_period_expired(GracePeriod.LAST_OBSERVATIONS, now):
             return False
-        if missing and self._may_wait_for_keys:
+        if missing and self._may_wait_for_keys and self._examined != len(responses.observations):
+            self._examined = len(responses.observations)
             self._may_wait_for_keys = should_wait_for_keys(
                 responses.terms, responses.chosen_observations, missing
-            ) and not responses.timers.has_key_grace_expired(now)
+            )
+        if missing and self._may_wait_for_keys:
+            self._may_wait_for_keys = not responses.timers.has_key_grace_expired(
+                now, clock - responses.rounds.began
+            )
         return not missing or not self._may_wait_for_keys
 
 

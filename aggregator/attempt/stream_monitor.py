@@ -23,12 +23,15 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.pacing import START_BLOCKS
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
+from hourglass.certificate.keyed_reduction import Report, find_dispute
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.stream_health import AbsentOperator, StaleKey, StreamHealth, StreamState
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.keyed.keys import MAX_KEYS, KeyList, split_key_list
+from hourglass.workflow.keyed.observations import KeyedObservation
+from hourglass.workflow.phase_tolerance import key_tolerance_of
 from hourglass.workflow.series import TickSchedule
 from hourglass.workflow.streams import HEADER_BYTES, StreamFormat
 
@@ -155,6 +158,7 @@ class StreamMonitor:
         stale = [] if is_idle else stale
         listed = nsmallest(MAX_LISTED, stale, key=lambda item: (item[1].first_tick, item[1].name))
         lists = self._key_lists(self._value_at) if listed else {}
+        reports = self._reports(self._value_at) if listed else []
         # Once the result is certified, operators are asked for nothing more.
         asked_at = now if session.decision is None else self._value_at
         health: StreamHealth = {
@@ -166,7 +170,7 @@ class StreamMonitor:
             "observing_bps": self._stake_bps(self._observers(now)),
             "absent": [absent for name in self._operators if (absent := self._absence(name, asked_at))],
             "stale_key_count": len(stale),
-            "stale_keys": [self._describe_key(id, key, lists) for id, key in listed],
+            "stale_keys": [self._describe_key(id, key, lists, reports) for id, key in listed],
         }
         if is_idle:
             health["idle"] = True
@@ -326,16 +330,42 @@ class StreamMonitor:
                 lists[split_key_list(observation[HEADER_BYTES:])[0]].append(operator)
         return lists
 
+    def _reports(self, now: float) -> list[Report]:
+        """Decode the latest observation of each recent observer."""
+        reports = []
+        for operator in self._observers(now):
+            with suppress(ValueError):
+                observed = KeyedObservation.decode(self._operators[operator].observation)
+                reports.append(
+                    Report(operator, self.session.terms.table.operator(operator).weights[0], observed)
+                )
+        return reports
+
     def _gap_s(self, key: _MissingKey) -> int:
         return (self._tick - key.first_tick + 1) * self.schedule.interval_s
 
-    def _describe_key(self, id: bytes, key: _MissingKey, lists: dict[KeyList, list[Address]]) -> StaleKey:
+    def _describe_key(
+        self, id: bytes, key: _MissingKey, lists: dict[KeyList, list[Address]], reports: list[Report]
+    ) -> StaleKey:
         reporters = {operator for keys, group in lists.items() if id in keys.positions for operator in group}
         others = [str(operator) for operator in self._operators if operator not in reporters]
-        return {
+        described: StaleKey = {
             "key": key.name,
             "missing_s": self._gap_s(key),
             "reported_bps": self._stake_bps(reporters),
             "not_reported_by": others[:MAX_LISTED],
             "not_reported_count": len(others),
         }
+        table, phase = self.session.terms.table, self.session.terms.phase
+        tolerance = key_tolerance_of(phase)
+        if tolerance and (dispute := find_dispute(reports, table, phase.consensus_threshold, tolerance, id)):
+            described["dispute"] = {
+                "tolerance": tolerance.describe(),
+                "lowest": str(dispute.lowest),
+                "median": str(dispute.median),
+                "highest": str(dispute.highest),
+                "agreeing_bps": self._stake_bps(reporters.difference(dispute.distant)),
+                "distant": [str(operator) for operator in dispute.distant[:MAX_LISTED]],
+                "distant_count": len(dispute.distant),
+            }
+        return described

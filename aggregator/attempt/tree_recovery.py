@@ -15,6 +15,7 @@ from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.phase_tolerance import key_tolerance_of
 from hourglass.workflow.streams import StreamValue
 from messages.types import Attestation
 
@@ -34,8 +35,9 @@ class TreeRecovery:
     def try_observations(self, observations: Iterable[SignedObservation], decision: Decision) -> bool:
         """Reduce the observations. Return True if they produce the certified root."""
         table, threshold = self.terms.table, self.terms.phase.consensus_threshold
+        reports, tolerance = decode_reports(observations, table), key_tolerance_of(self.terms.phase)
         with suppress(ValueError):
-            return self._accept(reduce_keyed(decode_reports(observations, table), table, threshold), decision)
+            return self._accept(reduce_keyed(reports, table, threshold, tolerance), decision)
         return False
 
     def try_attestation(self, message: Attestation, decision: Decision) -> bool:

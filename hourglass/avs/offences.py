@@ -13,7 +13,7 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.alarms import decode_found
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
-from hourglass.workflow.phase_tolerance import tolerance_of
+from hourglass.workflow.phase_tolerance import signers_vouch_for_value, tolerance_of
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import alarm_plan_of, keyed_plan_of
 from hourglass.workflow.trigger_conditions import AllOf, AnyOf, Condition, alarm_phase_of
@@ -80,7 +80,8 @@ def rule_of(kind: Kind) -> Rule:
                 "the source chain has this result, with these start times and definition", Liable.SIGNERS
             )
         case Kind.KEYED_TICK:
-            rule = Rule("the values are the medians of a quorum's observations", Liable.NOBODY)
+            # Even with a tolerance: an honest operator signs the keys on which a quorum outvotes it.
+            rule = Rule("the values are the reduction of a quorum's observations", Liable.NOBODY)
         case Kind.SERIES | Kind.STREAM_RESULT | Kind.IDLE_RESULT:
             rule = Rule("the value follows from certified ticks, which it does not contain", Liable.NOBODY)
         # No command rules on the last two kinds, because no contract of this package acts on their certificates.
@@ -136,6 +137,8 @@ def find_excuse(kind: Kind, phase: PhaseDefinition | None, orphaned_block: bytes
         return None
     if phase is None or (tolerance := tolerance_of(phase)) is None:
         return "the phase has no tolerance, so honest operators sign values that they did not observe"
+    if not signers_vouch_for_value(phase):
+        return find_excuse(Kind.KEYED_TICK, phase)
     return "the phase has a tolerance that ignores some fields" if tolerance.ignores_fields else None
 
 

@@ -3,12 +3,12 @@
 A key is included only if the operators that reported it hold a quorum. Its value is their stake-weighted median, and
 its confidence is the stake-weighted median of their distances from that value. Byzantine operators with less than half
 of a quorum's stake therefore cannot add a key, move a value outside the honest range, or raise a confidence above the
-width of that range.
+width of that range. In a stream with a tolerance, a key must also meet the rule in `key_agreement.py`.
 """
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
 from contextlib import suppress
 from itertools import accumulate
 from operator import itemgetter, sub
@@ -16,11 +16,17 @@ from typing import NamedTuple
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import SignedObservation
+from hourglass.certificate.key_agreement import KeyAgreement, quorum_weights
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.identifiers import Address, BasisPoints, StakeWeight
 from hourglass.workflow.keyed.keys import MAX_KEYS, KeyList, key_list_of
 from hourglass.workflow.keyed.observations import KeyedObservation
 from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.tolerance import Distance
+
+
+class KeysDisputedError(ValueError):
+    """A quorum reported some keys, but agrees on none within the tolerance."""
 
 
 class Report(NamedTuple):
@@ -41,24 +47,34 @@ def decode_reports(observations: Iterable[SignedObservation], table: AnyTable) -
     return reports
 
 
-def reduce_keyed(reports: Sequence[Report], table: AnyTable, threshold: BasisPoints) -> KeyedTree:
+def reduce_keyed(
+    reports: Sequence[Report], table: AnyTable, threshold: BasisPoints, tolerance: Distance | None = None
+) -> KeyedTree:
     """Return the tree of all keys that have a quorum. Raises ValueError if there are none, or more than MAX_KEYS."""
-    by_list: dict[KeyList, list[Report]] = defaultdict(list)
-    for report in reports:
-        by_list[report.observed.keys].append(report)
+    by_list = _group_reports(reports)
     weights = {keys: table.weight_of(report.operator for report in group) for keys, group in by_list.items()}
     reduced: dict[str, tuple[int, int]] = {}
+    disputes = 0
     for lists, ids in _group_ids(tuple(by_list)):
         columns = zip(*map(weights.__getitem__, lists), strict=True)
         if quorum_reached([StakeWeight(sum(column)) for column in columns], table.total_weights, threshold):
             reporters = [report for keys in lists for report in by_list[keys]]
-            numbers = _reduce_ids(ids, reporters)
-            if len(by_list) == 1:
+            if tolerance is None:
+                numbers, disputed = _reduce_ids(ids, reporters), list[int]()
+            else:
+                agreement = _agreement_of(reporters, table, threshold, tolerance)
+                numbers, disputed = _reduce_within_tolerance(ids, reporters, agreement)
+            if len(by_list) == 1 and not disputed:
                 return KeyedTree(lists[0], *map(tuple, numbers))
             # Only IDs are signed. Where lists spell an ID differently, the list with the most stake names it.
             naming = max(lists, key=weights.__getitem__)
-            names = (naming.names[naming.positions[id]] for id in ids)
+            names = [naming.names[naming.positions[id]] for id in ids]
             reduced.update(zip(names, zip(*numbers, strict=True), strict=True))
+            for position in disputed:
+                del reduced[names[position]]
+            disputes += len(disputed)
+    if disputes and not reduced:
+        raise KeysDisputedError("No key was observed by a quorum within the tolerance")
     if not 1 <= len(reduced) <= MAX_KEYS:
         raise ValueError(f"{len(reduced)} keys were reported by a quorum, but a tick needs 1 to {MAX_KEYS}")
     keys = key_list_of(tuple(reduced))
@@ -66,15 +82,94 @@ def reduce_keyed(reports: Sequence[Report], table: AnyTable, threshold: BasisPoi
     return KeyedTree(keys, values, confidences)
 
 
+def could_gain_key(
+    reports: Sequence[Report],
+    table: AnyTable,
+    threshold: BasisPoints,
+    tolerance: Distance,
+    awaited: Set[Address],
+) -> bool:
+    """Return True if the reduction lacks a reported key whose supporters `awaited` could complete to a quorum."""
+    awaited_weights = table.weight_of(awaited)
+    for reporters, ids in _group_by_reporters(reports):
+        operators = {report.operator for report in reporters}
+        if not quorum_reached(table.weight_of(awaited | operators), table.total_weights, threshold):
+            continue
+        agreement = _agreement_of(reporters, table, threshold, tolerance)
+        lacking: Sequence[int] = range(len(ids))
+        if quorum_reached(table.weight_of(operators), table.total_weights, threshold):
+            _, lacking = _reduce_within_tolerance(ids, reporters, agreement)
+        rows = [_values_of(report.observed, ids) for report in reporters]
+        if any(
+            agreement.could_agree([row[position] for row in rows], awaited_weights) for position in lacking
+        ):
+            return True
+    return False
+
+
+class Dispute(NamedTuple):
+    """The reports of a key on which no quorum agrees."""
+
+    lowest: int
+    median: int
+    highest: int
+    distant: list[Address]
+    """The reporters that do not support the median."""
+
+
+def find_dispute(
+    reports: Sequence[Report], table: AnyTable, threshold: BasisPoints, tolerance: Distance, id: bytes
+) -> Dispute | None:
+    """Return the dispute about a key, or None if a quorum agrees on the key or has not reported it."""
+    reporters = [report for report in reports if id in report.observed.keys.positions]
+    seen = {report.operator: _values_of(report.observed, [id])[0] for report in reporters}
+    if not quorum_reached(table.weight_of(seen), table.total_weights, threshold):
+        return None
+    (median,), _ = _reduce_ids([id], reporters)
+    if _agreement_of(reporters, table, threshold, tolerance).settle([*seen.values()], median):
+        return None
+    distant = [name for name, number in seen.items() if abs(number - median) > tolerance.allowed_from(number)]
+    return Dispute(min(seen.values()), median, max(seen.values()), distant)
+
+
 def reporter_sets(reports: Iterable[Report]) -> set[frozenset[Address]]:
     """Return each set of operators that are exactly the reporters of some key."""
-    by_list: dict[KeyList, list[Address]] = defaultdict(list)
+    return {frozenset(report.operator for report in group) for group, _ in _group_by_reporters(reports)}
+
+
+def _group_reports(reports: Iterable[Report]) -> dict[KeyList, list[Report]]:
+    by_list: dict[KeyList, list[Report]] = defaultdict(list)
     for report in reports:
-        by_list[report.observed.keys].append(report.operator)
-    return {
-        frozenset(operator for keys in lists for operator in by_list[keys])
-        for lists, _ in _group_ids(tuple(by_list))
-    }
+        by_list[report.observed.keys].append(report)
+    return by_list
+
+
+def _group_by_reporters(reports: Iterable[Report]) -> Iterator[tuple[list[Report], Sequence[bytes]]]:
+    by_list = _group_reports(reports)
+    for lists, ids in _group_ids(tuple(by_list)):
+        yield [report for keys in lists for report in by_list[keys]], ids
+
+
+def _agreement_of(
+    reporters: Sequence[Report], table: AnyTable, threshold: BasisPoints, tolerance: Distance
+) -> KeyAgreement:
+    weights = [*zip(*(table.operator(report.operator).weights for report in reporters), strict=True)]
+    return KeyAgreement(tolerance, weights, quorum_weights(table.total_weights, threshold))
+
+
+def _reduce_within_tolerance(
+    ids: Sequence[bytes], reporters: Sequence[Report], agreement: KeyAgreement
+) -> tuple[tuple[list[int], list[int]], list[int]]:
+    """Return the values and the confidences of the IDs, and the positions of the disputed IDs."""
+    values, confidences = _reduce_ids(ids, reporters)
+    rows, disputed = [_values_of(report.observed, ids) for report in reporters], []
+    for position in agreement.find_unsupported(rows, values):
+        if settled := agreement.settle([row[position] for row in rows], values[position]):
+            values[position], confidences[position] = settled
+        else:
+            disputed.append(position)
+    # Half of the reporting stake decides a median distance, and could otherwise raise it beyond the tolerance.
+    return (values, [*map(min, confidences, map(agreement.tolerance.allowed_from, values))]), disputed
 
 
 def _group_ids(lists: Sequence[KeyList]) -> list[tuple[Sequence[KeyList], Sequence[bytes]]]:

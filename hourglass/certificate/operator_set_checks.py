@@ -369,8 +369,8 @@ def _check_series_size(phase: PhaseDefinition, state: OperatorSetState) -> Itera
         )
 
 
-def _check_key_count(max_keys: int, operators: int) -> Finding:
-    room = keys_that_fit(operators)
+def _check_key_count(max_keys: int, operators: int, has_tolerance: bool) -> Finding:
+    room = keys_that_fit(operators, has_tolerance=has_tolerance)
     text = f"With {operators} operators, a tick has room for {room:,} keys of {MAX_KEY_BYTES} bytes"
     if max_keys > room:
         text += f", but `max_keys` is {max_keys:,}. Lower it, or split the keys between several streams."
@@ -382,7 +382,7 @@ def _check_key_count(max_keys: int, operators: int) -> Finding:
 
 def _check_observation_size(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if state.table is not None and (plan := keyed_plan_of(phase)) is not None:
-        yield _check_key_count(plan.max_keys, len(state.table.operators))
+        yield _check_key_count(plan.max_keys, len(state.table.operators), plan.tolerance is not None)
     if not allows_large_observations(phase) or state.table is None:
         return
     operators = len(state.table.operators)

@@ -30,6 +30,20 @@ class AbsentOperator(TypedDict):
     """The reason code of the operator's latest refused or rejected response, or `no_answer`."""
 
 
+class KeyDispute(TypedDict):
+    """The latest observations of a key on which no quorum agrees. Values are integers, written as strings."""
+
+    tolerance: str
+    lowest: str
+    median: str
+    highest: str
+    agreeing_bps: int
+    """The share of stake within the tolerance of the median, in basis points."""
+    distant: list[str]
+    """Up to 10 of the key's other reporters."""
+    distant_count: int
+
+
 class StaleKey(TypedDict):
     """A key that the recent values of a keyed stream lack."""
 
@@ -41,6 +55,8 @@ class StaleKey(TypedDict):
     not_reported_by: list[str]
     """Up to 10 of the other operators."""
     not_reported_count: int
+    dispute: NotRequired[KeyDispute]
+    """Present if a quorum reports the key, but not within the stream's tolerance."""
 
 
 class AlarmStatus(TypedDict):
@@ -144,6 +160,8 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
     if count := health["stale_key_count"]:
         details = tuple(_describe_key(key, health["threshold_bps"], names) for key in health["stale_keys"])
         summary = "1 key is stale." if count == 1 else f"{count:,} keys are stale."
+        if any("dispute" in key for key in health["stale_keys"]):
+            summary += " Operators disagree by more than the tolerance."
         findings.append(StreamFinding(Reason.KEY_STALE, summary, details))
     if absent := health["absent"]:
         labels = [
@@ -212,6 +230,13 @@ def _describe_key(key: StaleKey, threshold_bps: int, names: Mapping[str, str]) -
     reported = key["reported_bps"]
     if not reported:
         cause = "no operator reports it, so its source is down or the handler drops it"
+    elif dispute := key.get("dispute"):
+        others = _join([names.get(each, each) for each in dispute["distant"]], dispute["distant_count"])
+        cause = (
+            f"its observations range from {dispute['lowest']} to {dispute['highest']}, and only "
+            f"{_percent(dispute['agreeing_bps'])} of the stake is within {dispute['tolerance']} of the median "
+            f"{dispute['median']}, of {_percent(threshold_bps)} needed (not {others})"
+        )
     elif reported < threshold_bps:
         others = _join([names.get(one, one) for one in key["not_reported_by"]], key["not_reported_count"])
         cause = f"only {_percent(reported)} of the stake reports it, of {_percent(threshold_bps)} needed (not {others})"

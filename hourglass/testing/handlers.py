@@ -5,6 +5,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
+from hourglass.certificate.key_agreement import KeyAgreement, quorum_weights
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
 from hourglass.testing.handler_checks import check_reduced_size, run_checked
@@ -28,7 +29,7 @@ from hourglass.workflow.identifiers import (
     to_address,
 )
 from hourglass.workflow.keyed.observations import KEYED
-from hourglass.workflow.reducers import Weighed
+from hourglass.workflow.reducers import Weighed, stake_weighted_median
 from hourglass.workflow.value_codecs import Struct, payload_bytes
 
 
@@ -153,7 +154,7 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
         observations: One `(value, stake)` pair per operator.
 
     Returns:
-        The value on which the operators would agree.
+        The value on which the operators would agree. In a keyed stream, it lacks the keys that have no quorum.
 
     Raises:
         ValueError: The phase has no reducer, or the operators within its `tolerance` of the value are no quorum.
@@ -171,14 +172,25 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
         check_reduced_size(phase, result)
         _require_quorum_within_tolerance(phase, weighted, result)
         return value_type.decode(result)
-    total, agreed = StakeWeight(sum(one.weight for one in weighted)), {}
-    for key in dict.fromkeys(key for one in weighted for key in one.value):
-        reported = [Weighed(one.value[key], one.weight) for one in weighted if key in one.value]
-        if quorum_reached(
-            [StakeWeight(sum(one.weight for one in reported))], [total], phase.settings.threshold
-        ):
-            agreed[key] = phase.reducer.reduce(reported)
-    return agreed
+    return _agree_on_keys(phase, weighted)
+
+
+def _agree_on_keys(phase: Phase[Any], observations: list[Weighed[dict[str, int]]]) -> dict[str, int]:
+    needed = quorum_weights(
+        [StakeWeight(sum(each.weight for each in observations))], phase.settings.threshold
+    )
+    tolerance, values = None if phase.tolerance is None else phase.tolerance.per_key, {}
+    for key in dict.fromkeys(key for each in observations for key in each.value):
+        reported = [Weighed(each.value[key], each.weight) for each in observations if key in each.value]
+        numbers, stakes = [each.value for each in reported], [each.weight for each in reported]
+        if sum(stakes) < needed[0]:
+            continue
+        median = stake_weighted_median.reduce(reported)
+        if tolerance is None:
+            values[key] = median
+        elif settled := KeyAgreement(tolerance, [stakes], needed).settle(numbers, median):
+            values[key] = settled[0]
+    return values
 
 
 def _require_quorum_within_tolerance(

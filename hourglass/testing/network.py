@@ -629,6 +629,7 @@ class MemoryNetwork:
         view = await self.chain.phase(execution, phase.index)
         assert view is not None, "a certified tick belongs to an execution"
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
+        tolerance = None if phase.tolerance is None else phase.tolerance.per_key
         for message in self._published_messages(PHASES.name, f"{VERB_OF[Proposal]}."):
             if isinstance(message, Proposal) and (message.slot.execution_id, message.slot.tick) == (
                 execution,
@@ -636,7 +637,10 @@ class MemoryNetwork:
             ):
                 with suppress(ValueError):
                     tree = reduce_keyed(
-                        decode_reports(message.observations, table), table, view.consensus_threshold
+                        decode_reports(message.observations, table),
+                        table,
+                        view.consensus_threshold,
+                        tolerance,
                     )
                     if tree.root == value:
                         return dict(zip(tree.keys.names, tree.values, strict=True))

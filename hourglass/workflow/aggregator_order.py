@@ -13,6 +13,10 @@ ROUND_LOOK_AHEAD = 1
 """The number of rounds by which a proposal may be ahead of the agent's current round. This margin tolerates a leader
 with a fast clock. An attestation beyond the margin is invalid.
 """
+KEY_WAIT_SHARE = 0.8
+"""The share of an interval in which a tick may wait for its keys. The rest is for signing."""
+MAX_KEY_WAIT_S = 10.0
+"""The longest wait for a tick's keys. A gas deposit pays for a feed's update only within 30 s of the tick."""
 
 
 def submission_order(
@@ -83,11 +87,17 @@ def fallback_timeout_s(interval_s: int) -> float:
     return min(interval_s, round_timeout_s(interval_s)) / 3
 
 
+def key_wait_s(elapsed_s: float, interval_s: int) -> float:
+    """Return how long a keyed tick with a tolerance may wait for observations, from `elapsed_s` after its due time."""
+    return max(0.0, min(KEY_WAIT_SHARE * interval_s - elapsed_s, MAX_KEY_WAIT_S))
+
+
 def fallback_hold_s(round: Round, aggregators: int, interval_s: int) -> float:
     """Return how long an agent holds a valid proposal for a tick before it signs. A tick's leader is never held.
 
     An operator signs one value per tick, so the first proposal decides the tick or splits the operators for good. A
     backup's proposal proves that a quorum has observed, and the aggregators before that backup get this long to
     propose too. The hold exceeds an honest leader's waits for late observations and keys, and `fallback_timeout_s`.
+    Agents add `key_wait_s` where that longer wait applies.
     """
     return (round % aggregators) * min(interval_s, round_timeout_s(interval_s)) / 2

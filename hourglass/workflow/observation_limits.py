@@ -24,6 +24,10 @@ PROPOSAL_BYTES = 1_048_576
 ENTRY_OVERHEAD_BYTES = 128
 """An entry's address, signature and framing take 93 bytes. The rest is its share of the proposal's other fields."""
 ENTRY_BYTES = 93
+LONGEST_ENTRY_BYTES = ENTRY_BYTES + 64
+"""The size of an entry that is signed with a BLS key. A keyed stream with a tolerance reserves it for every operator,
+because a key may need any of their observations.
+"""
 FIXED_BYTES = 2_048
 """An upper bound on a proposal's fixed fields and its message's headers."""
 CERTIFICATE_FRAMING_BYTES = 64
@@ -46,22 +50,25 @@ def observation_limit(phase: PhaseDefinition, operators: int) -> int:
     """Return the maximum size in bytes of an observation, given the size of the attempt's operator table."""
     if (plan := keyed_plan_of(phase)) is not None:
         keys = min(plan.max_keys or MAX_KEYS, MAX_KEYS)
-        return min(_share_of_proposal(operators), keyed.FIXED_BYTES + keys * keyed.MAX_BYTES_PER_KEY)
+        share = _share_of_proposal(operators, needs_all=plan.tolerance is not None)
+        return min(share, keyed.FIXED_BYTES + keys * keyed.MAX_BYTES_PER_KEY)
     if not allows_large_observations(phase):
         return MAX_OBSERVATION_BYTES
     return min(_share_of_proposal(operators), MAX_LARGE_OBSERVATION_BYTES)
 
 
-def keys_that_fit(operators: int) -> int:
+def keys_that_fit(operators: int, *, has_tolerance: bool = False) -> int:
     """Return the number of keys of the greatest length that a keyed stream can have with this many operators."""
-    return min(MAX_KEYS, (_share_of_proposal(operators) - keyed.FIXED_BYTES) // keyed.MAX_BYTES_PER_KEY)
+    share = _share_of_proposal(operators, needs_all=has_tolerance)
+    return min(MAX_KEYS, (share - keyed.FIXED_BYTES) // keyed.MAX_BYTES_PER_KEY)
 
 
-def _share_of_proposal(operators: int) -> int:
-    entries = max(operators, 1)
+def _share_of_proposal(operators: int, *, needs_all: bool = False) -> int:
+    entries, entry_bytes = max(operators, 1), LONGEST_ENTRY_BYTES if needs_all else ENTRY_BYTES
     # With few operators, their shares of the overhead do not add up to the proposal's other fields.
-    overhead = max(ENTRY_OVERHEAD_BYTES, ENTRY_BYTES + 2 + -(-FIXED_BYTES // entries))
-    return max(MAX_OBSERVATION_BYTES, PROPOSAL_BYTES // entries - overhead)
+    overhead = max(ENTRY_OVERHEAD_BYTES, entry_bytes + 2 + -(-FIXED_BYTES // entries))
+    share = PROPOSAL_BYTES // entries - overhead
+    return share if needs_all else max(MAX_OBSERVATION_BYTES, share)
 
 
 def has_room_for_certificates(phase: PhaseDefinition, operators: int, sizes: Iterable[int]) -> bool:

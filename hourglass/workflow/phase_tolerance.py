@@ -6,9 +6,10 @@ from contextlib import suppress
 from hourglass.workflow.abi import WORD
 from hourglass.workflow.alarms import is_alarm
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.keyed.observations import KeyedObservation
 from hourglass.workflow.observation_limits import LARGE_PREFIX
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickValue, alarm_plan_of, decode_continuous_metadata
+from hourglass.workflow.series import TickValue, alarm_plan_of, decode_continuous_metadata, keyed_plan_of
 from hourglass.workflow.streams import StreamValue
 from hourglass.workflow.tolerance import (
     TOLERANCE_PREFIX,
@@ -28,18 +29,36 @@ def tolerance_of(phase: PhaseDefinition) -> ValueTolerance | None:
     """Return the phase's tolerance, or None if it has none that this release can read."""
     text = _tolerance_text(phase)
     try:
-        return None if text is None else parse_tolerance(text)
+        tolerance = None if text is None else parse_tolerance(text)
     except ValueError:
         return None
+    return tolerance if tolerance and (tolerance.per_key is None) == (keyed_plan_of(phase) is None) else None
+
+
+def key_tolerance_of(phase: PhaseDefinition) -> Distance | None:
+    """Return the tolerance for each key, or None unless the phase is a keyed stream with a readable tolerance."""
+    tolerance = tolerance_of(phase)
+    return None if tolerance is None else tolerance.per_key
+
+
+def compares_own_observation(phase: PhaseDefinition) -> bool:
+    """Return True if an operator compares a result with its observation. A keyed reduction applies the tolerance."""
+    return has_tolerance(phase) and key_tolerance_of(phase) is None
+
+
+def forgery_takes_threshold(phase: PhaseDefinition) -> bool:
+    """Return True if less stake than the threshold cannot certify a value that no honest operator is near."""
+    return not PLANS[phase.phase_type].observes or tolerance_of(phase) is not None
 
 
 def signers_vouch_for_value(phase: PhaseDefinition) -> bool:
     """Return True if an honest operator signs only a value that it computed itself, or that is near its observation.
 
     In a CONTINUOUS phase this holds for the ticks. The phase's result only repeats their certified values. It does
-    not hold for the fields that a tolerance ignores (`ValueTolerance.ignores_fields`).
+    not hold for the fields that a tolerance ignores (`ValueTolerance.ignores_fields`). It never holds in a keyed
+    stream, where an honest operator signs the keys on which a quorum agrees, even against its own observation.
     """
-    return not PLANS[phase.phase_type].observes or tolerance_of(phase) is not None
+    return forgery_takes_threshold(phase) and keyed_plan_of(phase) is None
 
 
 def find_deviation(phase: PhaseDefinition, observation: bytes, result: bytes) -> str | None:
@@ -47,7 +66,7 @@ def find_deviation(phase: PhaseDefinition, observation: bytes, result: bytes) ->
 
     Both are encoded as operators sign them. An unreadable tolerance or value is a deviation.
     """
-    if not has_tolerance(phase):
+    if not compares_own_observation(phase):
         return None
     if (tolerance := tolerance_of(phase)) is None:
         return "this release cannot read the phase's tolerance"
@@ -69,6 +88,11 @@ def describe_spread(phase: PhaseDefinition, observations: Iterable[bytes]) -> st
     columns: dict[tuple[str, Distance], list[int]] = {}
     for observation in observations:
         with suppress(ValueError):
+            if tolerance.per_key is not None:
+                _, keys, reported = KeyedObservation.decode(observation)
+                for name, number in zip(keys.names, reported, strict=True):
+                    columns.setdefault((f"key {name!r}", tolerance.per_key), []).append(number)
+                continue
             observed = _unwrap(phase, observation)
             for place, distance, number in tolerance.numbers_in(observed.value):
                 columns.setdefault((place, distance), []).append(number)

@@ -9,6 +9,7 @@ from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.definition import is_stream_metadata
 from hourglass.workflow.field_reducers import leaf_reducers
 from hourglass.workflow.identifiers import BasisPoints
+from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import ALL_BPS, Reducer, identical, stake_weighted_median
 from hourglass.workflow.tolerance import ValueTolerance
@@ -46,6 +47,8 @@ def stake_tolerance(phase: Phase[Any]) -> StakeTolerance | None:
         return None
     tolerance, threshold = _result_tolerance(phase, phase.reducer), phase.settings.threshold
     tolerance = replace(tolerance, halting_bps=_halting_bps(phase, phase.reducer))
+    if phase.value_type is KEYED and threshold:
+        return _for_keys(tolerance, phase.tolerance, threshold)
     if phase.tolerance is not None:
         return _with_own_observations(tolerance, phase.tolerance, threshold)
     if not threshold or not PLANS[phase.phase_type].ticks or is_stream_metadata(phase.metadata):
@@ -71,6 +74,20 @@ def _halting_bps(phase: Phase[Any], reducer: Reducer[Any]) -> int | None:
     if reducer.tolerance is None or (phase.tolerance is None and not reducer.tolerance.share):
         return None
     return min(ALL_BPS - threshold, int(reducer.tolerance.share_of_total_stake(threshold) * ALL_BPS))
+
+
+def _for_keys(
+    reduced: StakeTolerance, limit: ValueTolerance | None, threshold: BasisPoints
+) -> StakeTolerance:
+    """Return what a keyed stream withstands."""
+    if limit is None:
+        advice = f'That stake can give a key any value. With `tolerance="1%"`, forging one takes {threshold / 100:g}%.'
+        return replace(reduced, text=f"{reduced.text} {advice}")
+    text = (
+        f"Forging a value that no honest operator is near takes {threshold / 100:g}% of all stake, because a tick has "
+        f"only the keys that a quorum observed within the tolerance ({limit.describe()})."
+    )
+    return replace(reduced, text=text, bps=threshold, halting_bps=min(threshold, ALL_BPS - threshold))
 
 
 def _with_own_observations(

@@ -21,6 +21,8 @@ TOLERANCE_PREFIX = "tolerance="
 
 The marker directly precedes the reducer's name. Earlier releases therefore read an unknown reducer, and sign nothing.
 """
+EACH_KEY = "keys"
+"""Replaces the ABI type in the tolerance of a keyed stream. Release 0.7.0 cannot read it, and signs nothing."""
 DISTANCE_PATTERN = re.compile(r"([0-9]{1,2}(?:\.[0-9]{1,2})?)%/([0-9]{1,77})")
 UNBOUNDED_TYPE = re.compile(r"\[[^\]]|\(\s*\)")
 MAX_CONTAINERS = 64
@@ -91,7 +93,7 @@ class ValueTolerance:
 
     rule: Rule = Match.EXACT
     abi_type: str = ""
-    """The ABI type of the values. Empty if they are compared byte by byte."""
+    """The ABI type of the values, or `EACH_KEY`. Empty if they are compared byte by byte."""
 
     def __str__(self) -> str:
         return f"{self.abi_type}:{self.rule}" if self.abi_type else str(self.rule)
@@ -100,6 +102,11 @@ class ValueTolerance:
     def ignores_fields(self) -> bool:
         """True if some part of a value is not compared."""
         return _ignores_fields(self.rule)
+
+    @property
+    def per_key(self) -> Distance | None:
+        """The distance for each key of a keyed stream, or None for the tolerance of any other phase."""
+        return self.rule if self.abi_type == EACH_KEY and isinstance(self.rule, Distance) else None
 
     def describe(self) -> str:
         """Return the rule as it reads in a sentence."""
@@ -195,12 +202,24 @@ def split_tolerance(name: str) -> tuple[str | None, str]:
     return text, reducer
 
 
+def split_key_tolerance(name: str) -> tuple[str, str]:
+    """Return the marker of a keyed stream's tolerance with which `name` starts, or "", and the rest of `name`.
+
+    In the metadata, this marker precedes `values=keyed`. Deployed trust policies read it only there, and release 0.6.0,
+    which ignores what follows a keyed stream's markers, would otherwise sign without the tolerance.
+    """
+    marker, space, rest = name.partition(" ")
+    return (marker + space, rest) if marker.startswith(f"{TOLERANCE_PREFIX}{EACH_KEY}:") else ("", name)
+
+
 @lru_cache(1_024)
 def parse_tolerance(text: str) -> ValueTolerance:
     """Parse a tolerance's text. Raises ValueError if it is malformed, or if its rule does not fit its type."""
     if text == Match.EXACT.value:
         return ValueTolerance()
     abi_type, _, rule = text.partition(":")
+    if abi_type == EACH_KEY and DISTANCE_PATTERN.fullmatch(rule):
+        return ValueTolerance(_parse_rule(rule, "int64"), EACH_KEY)
     # Any author can register any text, so the recursion and the size of a decoded value must be bounded.
     if abi_type.count("(") + abi_type.count("[") > MAX_CONTAINERS or UNBOUNDED_TYPE.search(abi_type):
         raise ValueError(

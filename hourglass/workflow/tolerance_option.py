@@ -12,6 +12,7 @@ from hourglass.workflow.merkle import merkle_root
 from hourglass.workflow.reducers import ALL_BPS, Reducer, concatenation, intersection, majority, total, union
 from hourglass.workflow.struct_layout import Layout
 from hourglass.workflow.tolerance import (
+    EACH_KEY,
     TOLERANCE_PREFIX,
     Distance,
     Fields,
@@ -36,16 +37,14 @@ def compile_tolerance(
         raise DefinitionError(f"{where}: a reducer's name can't begin with {TOLERANCE_PREFIX!r}.")
     if option is None:
         return None
-    if phase.value_type is KEYED or layout is None:
-        raise DefinitionError(
-            f"{where}: a keyed stream can't have a `tolerance`, because one disputed key would stop every key: "
-            "remove it, or give the value a stream of its own."
-        )
     if not phase.settings.threshold:
         raise DefinitionError(
             f'{where}: with the threshold "none", one operator certifies any value despite the `tolerance`: set a '
             'threshold such as "66.67%".'
         )
+    if phase.value_type is KEYED or layout is None:
+        distance = "0%" if option == Match.EXACT.value else option
+        return ValueTolerance(_parse_distance(distance, f"{where}: `tolerance`"), EACH_KEY)
     rule = _compile_rule(option, layout, reducer, f"{where}: `tolerance`")
     if rule is Match.ANY:
         raise DefinitionError(f'{where}: its `tolerance` compares nothing: use "any" only for some fields.')

@@ -78,7 +78,7 @@ BYZANTINE = (
         "a backup's tick proposal is signed at once",
         "one aggregator splits the operators or drops keys in the ticks that others lead",
         DUTY,
-        "await self._hold_fallback(proposal.slot.round, verified.snapshot)",
+        "await self._hold_fallback(proposal, verified.snapshot)",
         "None",
         symptom="though an honest aggregator led it",
         test=SEEDS,

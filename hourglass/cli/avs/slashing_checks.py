@@ -13,7 +13,8 @@ from hourglass.cli.doctor.results import CheckResult, fails, passes, warns
 from hourglass.extensions.delivery.contracts.receivers import accepts_results
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex
-from hourglass.workflow.phase_tolerance import tolerance_of
+from hourglass.workflow.phase_tolerance import has_tolerance, tolerance_of
+from hourglass.workflow.series import keyed_plan_of
 from hourglass.workflow.tolerance import Match
 
 SLASHING_ADVICE = "Add `slashing` to the AVS file, and run `hourglass avs apply`."
@@ -90,6 +91,16 @@ def describe_tolerances(key: OperatorSetId, workflows: Sequence[RegisteredWorkfl
         if (tolerance := tolerance_of(phase)) and not isinstance(tolerance.rule, Match)
     )
     return f" An error within a tolerance costs nothing: {', '.join(allowed)}." if allowed else ""
+
+
+def describe_keyed_forgery(key: OperatorSetId, workflows: Sequence[RegisteredWorkflow]) -> str:
+    """Return a sentence, after a space, about each keyed stream that less stake than its threshold can forge."""
+    return "".join(
+        f" {phase.consensus_threshold // 2 / 100:g}% of the stake can forge any value of the keyed stream {phase.name} "
+        f"in workflow {workflow.definition.name}, because it has no `tolerance`."
+        for workflow, _, phase in _list_phases(key, workflows)
+        if keyed_plan_of(phase) and not has_tolerance(phase)
+    )
 
 
 def _list_phases(

@@ -18,7 +18,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
-from hourglass.cli.avs.slashing_checks import describe_tolerances, find_free_forgery, find_obstacle
+from hourglass.cli.avs.slashing_checks import (
+    describe_keyed_forgery,
+    describe_tolerances,
+    find_free_forgery,
+    find_obstacle,
+)
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
 from hourglass.cli.doctor.verifier_tables import grade_table
 from hourglass.errors import ChainError
@@ -35,7 +40,7 @@ ARCHIVE_ADVICE = (
 )
 ARBITER_ADVICE = (
     "Apply `slashing` with an `arbiter`, and give each phase a threshold and, if it observes, a tolerance. Let a later "
-    "phase act on a stream only with `when=found(…)`."
+    "phase act on a stream only with `when=found(…)`. No ruling covers a keyed stream."
 )
 CALCULATOR_ADVICE = (
     "Run `hourglass avs apply`. It replaces an obsolete calculator, unless the file names it. For another calculator, "
@@ -175,7 +180,9 @@ class StakeChecks:
             yield unclear("There is no table whose operators could be listed.")
         else:
             weights = [operator.weights[0] for operator in table.operators]
-            yield grade_concentration(weights, await self.thresholds())
+            result = grade_concentration(weights, await self.thresholds())
+            latest = await read_latest_workflows(self.source, self._history)
+            yield replace(result, seen=result.seen + describe_keyed_forgery(self.key, latest))
 
     async def check_value_at_risk(self) -> AsyncIterator[CheckResult]:
         """Compare the value at risk with what a false result would cost a quorum, without stake that is leaving."""

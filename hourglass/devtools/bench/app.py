@@ -243,7 +243,7 @@ def stream(
         return
     bench = _import_benchmark("stream")
     if keys is not None:
-        sizes, room = _parse_int_list(keys), keys_that_fit(operators)
+        sizes, room = _parse_int_list(keys), keys_that_fit(operators, has_tolerance=True)
         if not all(1 <= size <= room for size in sizes):
             raise typer.BadParameter(
                 f"{operators} operators have room for 1 to {room} keys.", param_hint="--keys"

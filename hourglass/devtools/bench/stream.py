@@ -58,7 +58,9 @@ keyed = Workflow("bench-keyed")
 PRICES = {{f"T{{number:04}}/USD": 10**8 * (number + 1) for number in range({keys})}}
 
 
-@keyed.continuous(operator_set=1, threshold="66.67%", timeout=86_400, interval=1, keep="latest", max_keys={keys})
+@keyed.continuous(
+    operator_set=1, threshold="66.67%", timeout=86_400, interval=1, keep="latest", max_keys={keys}, tolerance="1%"
+)
 async def prices(ctx: Context) -> dict[str, int]:
     return {{key: price + randrange(10**5) for key, price in PRICES.items()}}
 """

@@ -141,7 +141,7 @@ def paid_workflow(operator_set: int) -> CompiledWorkflow:
 
 
 @cache
-def keyed_workflow() -> CompiledWorkflow:
+def keyed_workflow(tolerance: int | None = None) -> CompiledWorkflow:
     """Return a workflow with one short keyed stream. Operators often lack one of its keys."""
     workflow = Workflow("board")
 
@@ -151,6 +151,7 @@ def keyed_workflow() -> CompiledWorkflow:
         timeout=STREAM_S,
         interval=STREAM_INTERVAL_S,
         keep="latest",
+        tolerance=tolerance,
     )
     async def keyed(ctx: Context) -> dict[str, int]:
         seen = noisy_observation(ctx.operator, ctx.payload)
@@ -180,9 +181,11 @@ def racing_stream_workflows() -> tuple[CompiledWorkflow, ...]:
         timeout=RACING_STREAM_S,
         interval=RACING_INTERVAL_S,
         keep="latest",
+        tolerance=OBSERVATION_SPREAD,
     )
     async def markets(ctx: Context) -> dict[str, int]:
-        return dict.fromkeys(MARKETS, noisy_observation(ctx.operator, ctx.payload))
+        seen = noisy_observation(ctx.operator, ctx.payload)
+        return dict.fromkeys(MARKETS, seen) | {"disputed": seen if seen % 4 else -seen}
 
     return _compile(plain), _compile(keyed)
 

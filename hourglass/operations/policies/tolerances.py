@@ -11,7 +11,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import PolicyState, Tr
 from hourglass.operations.policies.intervals import find_registered
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.phase_tolerance import signers_vouch_for_value, tolerance_of
+from hourglass.workflow.phase_tolerance import forgery_takes_threshold, tolerance_of
 
 
 async def objection_to_tolerances(
@@ -51,7 +51,7 @@ def describe_weakening(trusted: WorkflowDefinition, proposed: WorkflowDefinition
     removed = [*filter(None, (tolerance_of(phase) for phase in trusted.phases if phase.name not in names))]
     for phase in proposed.phases:
         earlier = before.get(phase.name)
-        if not signers_vouch_for_value(phase) and (earlier is None or signers_vouch_for_value(earlier)):
+        if not forgery_takes_threshold(phase) and (earlier is None or forgery_takes_threshold(earlier)):
             return f"phase {phase.name!r} has no tolerance, unlike the trusted definition"
         old, new = None if earlier is None else tolerance_of(earlier), tolerance_of(phase)
         if old is not None and new is not None and not new.is_as_strict_as(old):

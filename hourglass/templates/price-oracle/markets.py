@@ -16,6 +16,7 @@ markets = Workflow("service-name-markets", hosts=SOURCES)
 @markets.continuous(
     operator_set=1,
     threshold="66.67%",
+    tolerance="1%",  # a tick has only the prices that two thirds of the stake observed this closely
     interval="1s",
     keep="latest",
     timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap

@@ -2,6 +2,7 @@
 
 from random import Random
 
+from hourglass.devtools.simulator.workflows import OBSERVATION_SPREAD
 from hourglass.workflow.keyed.observations import KEYED, KeyedObservation
 from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.streams import HEADER_BYTES
@@ -13,12 +14,19 @@ FALSE_VALUES = KeyedTree.from_mapping({"invented": (1, 0)}).encode()
 
 
 def falsify_keyed_observation(value: bytes, random: Random) -> bytes | None:
-    """Return an observation with extreme values, omitted keys and an invented key, or None if `value` is not keyed."""
+    """Return an observation with false values, omitted keys and an invented key, or None if `value` is not keyed."""
     try:
-        names = KeyedObservation.decode(value).keys.names
+        _, keys, numbers = KeyedObservation.decode(value)
     except ValueError:
         return None
-    kept = [name for name in names if random.random() >= OMIT_PROBABILITY]
+    kept = [item for item in zip(keys.names, numbers, strict=True) if random.random() >= OMIT_PROBABILITY]
     return value[:HEADER_BYTES] + KEYED.encode(
-        {name: random.choice(EXTREMES) for name in (*kept, "invented")}
+        {name: _falsify(number, random) for name, number in (*kept, ("invented", 0))}
     )
+
+
+def _falsify(number: int, random: Random) -> int:
+    """Return an extreme, or for an odd number a value just outside the honest range, which a tolerance may admit."""
+    extreme = random.choice(EXTREMES)
+    nearby = max(number - OBSERVATION_SPREAD, min(extreme, number + OBSERVATION_SPREAD))
+    return nearby if number % 2 else extreme

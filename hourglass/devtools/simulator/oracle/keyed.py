@@ -1,6 +1,7 @@
 """The rules for the ticks of a keyed stream, with a parser and a Merkle tree that share no code with the agent's."""
 
 from collections.abc import Callable, Mapping
+from fractions import Fraction
 
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.workflows import is_plausible_observation
@@ -34,6 +35,7 @@ def check_keyed_root(
     values: bytes | None,
     observed: list[tuple[Address, bytes]],
     is_quorum: Callable[[set[Address]], bool],
+    allowed_distance: Callable[[int], Fraction | None],
 ) -> str | None:
     """Check the values that an operator claims to be behind its signed root against the honest observations."""
     if values is None:
@@ -50,6 +52,15 @@ def check_keyed_root(
             return f"{_int64(value)} is outside the range of honest observations"
         if int.from_bytes(confidence, "big") > max(numbers) - min(numbers):
             return "a confidence is wider than the range of honest observations"
+        if (limit := allowed_distance(_int64(value))) is None:
+            continue
+        near = {
+            number for number in numbers if abs(number - _int64(value)) <= (allowed_distance(number) or 0)
+        }
+        if not is_quorum({operator for operator, seen in honest if seen.get(id) in near}):
+            return f"no quorum has observed {_int64(value)} within the tolerance"
+        if int.from_bytes(confidence, "big") > limit:
+            return "a confidence is wider than the tolerance"
     return None
 
 

@@ -405,6 +405,7 @@ class Oracle:
                 self.attach_values[signed.operator](signed).values,
                 [(one.operator, one.observation.value) for one in observed],
                 lambda honest: self._is_quorum(state, pinned, honest, phase),
+                lambda number: allowed_distance(phase, number),
             )
         numbers = [decode_trailing_int(observation.observation.value) for observation in observed]
         if not min(numbers) <= decode_trailing_int(signed.result) <= max(numbers):

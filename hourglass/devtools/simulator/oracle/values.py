@@ -108,7 +108,7 @@ def allowed_distance(phase: PhaseDefinition, observed: int) -> Fraction | None:
     """Return how far from its own observation an operator may sign an integer, or None without a tolerance."""
     if b"tolerance=exact " in phase.metadata:
         return Fraction(0)
-    if (stated := re.search(rb"tolerance=int256:([0-9.]+)%/([0-9]+) ", phase.metadata)) is None:
+    if (stated := re.search(rb"tolerance=(?:int256|keys):([0-9.]+)%/([0-9]+) ", phase.metadata)) is None:
         return None
     return max(abs(observed) * Fraction(stated[1].decode()) / 100, Fraction(int(stated[2])))
 
