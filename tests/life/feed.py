@@ -1,6 +1,11 @@
-"""Models of `GuardedStreamFeed` and `GasDeposits`: the limits that honest parties can run into."""
+"""Models of `GuardedStreamFeed` and `GasDeposits`: the limits that honest parties can run into.
+
+`test_models.py` compares them with the contracts.
+"""
 
 from dataclasses import dataclass, field, replace
+from fractions import Fraction
+from math import ceil, floor
 
 from hourglass.certificate.certification import decode_certificate
 from hourglass.certificate.stream_proofs import StreamProof
@@ -30,22 +35,44 @@ def encode_view(name, data, views):
 
 @dataclass(frozen=True)
 class Feed:
-    """It has no halts, because a life's prices stay within the bounds."""
+    """A feed of positive prices, whose guard never stops and whose policy trusts every release."""
 
     address: bytes
     table_overlap_s: int
     min_stake: int
     max_table_age_s: int
     max_age_s: int
+    stale_after_s: int
+    max_change: int
+    change_period_s: int
     price: int = 0
     time: int = 0
+    rejected_at: int = 0
+    anchor: int = 0
+    opened_at: int = 0
+
+    @property
+    def stored(self):
+        return (0, 0) if self.rejected_at else (self.price, self.time)
+
+    def allows(self, price, now):
+        if not self.price:
+            return True
+        if periods := (now - self.opened_at) // self.change_period_s:
+            return self._nearest(self.price, price, periods) == price
+        return price in (self.price, self._nearest(self.anchor, price, 1))
+
+    def _nearest(self, start, price, periods):
+        factor = Fraction(10_000 + self.max_change, 10_000) ** periods
+        return min(max(price, ceil(start / factor)), floor(start * factor))
 
     def view(self, data, now):
         views = {
-            "stored": lambda: (self.price, self.time),
-            "withinBounds": True,
-            "rejectedAt": 0,
-            "maxChange": 1_000,
+            "stored": lambda: self.stored,
+            "withinBounds": lambda price: (self.allows(price, now),),
+            "rejectedAt": self.rejected_at,
+            "staleAfter": self.stale_after_s,
+            "maxChange": self.max_change,
             "allowNonPositive": False,
             "payloadHash": keccak(b""),
             "tableOverlap": self.table_overlap_s,
@@ -62,10 +89,17 @@ class Feed:
 
     def updated(self, state, encoded, now):
         proof = StreamProof.decode(encoded)
-        if proof.signed.time <= self.time:
+        if proof.signed.time <= max(self.time, self.rejected_at):
             return self
         self.verify(state, proof, now)
-        return replace(self, price=decode_price(proof.signed).price, time=proof.signed.time)
+        price = decode_price(proof.signed).price
+        if not self.allows(price, now):
+            return replace(self, rejected_at=proof.signed.time)
+        moved = replace(self, price=price, time=proof.signed.time, rejected_at=0)
+        if not (periods := (now - self.opened_at) // self.change_period_s):
+            return moved
+        anchor = self._nearest(self.price, price, periods - 1) if self.price else price
+        return replace(moved, anchor=anchor, opened_at=now)
 
     def verify(self, state, proof, now):
         latest = state.tables[OPERATOR_SET][-1]
@@ -84,7 +118,7 @@ class Feed:
 
 @dataclass(frozen=True)
 class GasDeposit:
-    """One sponsor's deposit for one feed, shared by two listed relayers."""
+    """One sponsor's deposit for one feed, shared by two listed relayers. An interval has no second call."""
 
     balance: int
     per_day: int
@@ -92,16 +126,27 @@ class GasDeposit:
     relayers: tuple
     max_gas: int
     interval_s: int
+    reserve: int = 0
+    reserve_used: int = 0
+    reserve_used_on: int = 0
+    update_gas: int = UPDATE_GAS
     paid_at: int = 0
     spent: dict = field(default_factory=dict)
     """The wei paid, by day and relayer."""
 
+    @property
+    def unreserved(self):
+        return max(0, self.balance - self.reserve)
+
+    def reserve_left(self, now):
+        return min(self.balance, self.reserve - self.reserve_used * (self.reserve_used_on == now // DAY))
+
     def available(self, now, relayer=None):
         today = sum(self.spent.get((now // DAY, each), 0) for each in self.relayers)
-        left = min(self.balance, self.per_day - today)
+        left = min(self.unreserved, self.per_day - today)
         if relayer is None:
             return left
-        half = min(self.per_day, self.balance + today) // 2
+        half = min(self.per_day, self.unreserved + today) // 2
         return min(left, max(0, half - self.spent.get((now // DAY, relayer), 0)))
 
     def view(self, data, now):
@@ -110,22 +155,41 @@ class GasDeposit:
             "accountOf": lambda _: account,
             "targetOf": lambda *_: (self.max_gas, self.interval_s, self.paid_at, True),
             "shareOf": lambda _sponsor, _feed, relayer: (self.available(now, relayer), False),
+            "reserveOf": lambda *_: (self.reserve, self.reserve_left(now), self.reserve, b"", True),
         }
         return encode_view("GasDeposits", data, views)
 
     def transact(self, state, data, sender, now, gas_price_wei):
-        _, address, proof = load_contract("GasDeposits").decode_arguments("updateFeed", data)
-        due_at, cost = self.paid_at + self.interval_s, UPDATE_GAS * gas_price_wei
+        function, (_, address, proof) = load_contract("GasDeposits").decode_call(data)
+        due_at, cost = self.paid_at + self.interval_s, self.update_gas * gas_price_wei
+        if function == "updateFeedFromReserve":
+            return self._update_from_reserve(state, state.models[address], proof, cost, now)
         if now < due_at:
             raise revert_error("PaidTooRecently", due_at)
         if gas_price_wei > self.max_gas_price:
             raise revert_error("GasPriceAboveCap", self.max_gas_price, gas_price_wei)
-        if (feed := state.models[address].updated(state, proof, now)) is state.models[address]:
+        if (feed := state.models[address].updated(state, proof, now)).stored == state.models[address].stored:
             raise revert_error("FeedNotAdvanced", address)
         if cost > self.available(now, sender):
             raise revert_error("GasDepositTooSmall", self.available(now, sender), cost)
-        paid = replace(self.after_paying(sender, cost, now), paid_at=max(due_at, min(feed.time, now)))
+        signed_at = feed.rejected_at or feed.time
+        paid = replace(self.after_paying(sender, cost, now), paid_at=max(due_at, min(signed_at, now)))
         return {address: feed, GAS_DEPOSITS: paid}
+
+    def _update_from_reserve(self, state, old, proof, cost, now):
+        if not (left := self.reserve_left(now)):
+            raise revert_error("ReserveSpent", old.address)
+        new = old.updated(state, proof, now)
+        low, high = sorted((old.stored[0], decode_price(StreamProof.decode(proof).signed).price))
+        is_large, half = 0 < low < 10 * (high - low), self.reserve // 2
+        if new.stored == old.stored or not (is_large or (0, 0) in (old.stored, new.stored)):
+            raise revert_error("UpdateNotUrgent", old.address)
+        if (allowance := left if is_large else left - half) <= 0:
+            raise revert_error("ReserveSpent", old.address)
+        amount = min(cost, allowance)
+        used = self.reserve - left + amount
+        paid = replace(self, balance=self.balance - amount, reserve_used=used, reserve_used_on=now // DAY)
+        return {old.address: new, GAS_DEPOSITS: paid}
 
     def after_paying(self, relayer, cost, now):
         key = now // DAY, relayer

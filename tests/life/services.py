@@ -350,7 +350,7 @@ class PriceService(Service):
         super().__init__(world)
         self.dollars, self.source_delays_s = 5_000, {}
         _, source, limits, _, bounds, *_ = self.project.contracts[self.feed_name]
-        self.feed = Feed(getattr(self.code, "FEED", None), source[-1], 1, limits[-1], bounds[0])
+        self.feed = Feed(getattr(self.code, "FEED", None), source[-1], 1, limits[-1], *bounds[:4])
 
     def sharing_fetches(self):
         """Fetch each price from a punctual source only once. HTTP would take a quarter of a life's CPU time."""
