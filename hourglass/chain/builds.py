@@ -63,15 +63,26 @@ def builds_of(name: str) -> tuple[Build, ...]:
     return released if released and released[-1].is_current else (*released, Build(name, None))
 
 
+def _bundled_names() -> list[str]:
+    return sorted(file.name.removesuffix(".json") for file in PACKAGE.joinpath("abi").iterdir())
+
+
+def identify_creation_code(code: bytes) -> str | None:
+    """Return the name of the contract whose current build this code deploys, with any arguments, or None."""
+    return next(
+        (name for name in _bundled_names() if (own := load_contract(name).bytecode) and code.startswith(own)),
+        None,
+    )
+
+
 def identify_code(*runtime_codes: bytes) -> Build | None:
     """Return the build whose creation code deploys all of this code, or None. Immutable variables are ignored.
 
     If the code does not distinguish two builds of a contract, the older one is returned.
     """
-    names = sorted(file.name.removesuffix(".json") for file in PACKAGE.joinpath("abi").iterdir())
     matches = [
         build
-        for name in names
+        for name in _bundled_names()
         for build in builds_of(name)
         if all(creates(build.contract.bytecode, code) for code in runtime_codes)
     ]

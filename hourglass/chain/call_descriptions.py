@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from hourglass.chain.builds import identify_creation_code
 from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.calls import Call, CallContract
 from hourglass.chain.catalogue import CatalogueFunction, Parameter, find_function
@@ -64,7 +65,9 @@ def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str
         )
     if to == FACTORY:
         address = compute_create2_address(data[WORD_BYTES:], data[:WORD_BYTES])
-        return "deploy", f"deploy a contract to {address}{ether}"
+        # A summary is shown under a step that names the contract, so it need not load every build.
+        name = None if is_summary else identify_creation_code(data[WORD_BYTES:])
+        return "deploy", f"deploy {name or 'a contract'} to {address}{ether}"
     if (function := find_function(data)) is None:
         selector = "0x" + data[:SELECTOR_BYTES].hex()
         calldata = "" if is_summary else f": Its calldata is {_format_bytes(data)}"

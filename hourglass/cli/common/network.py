@@ -159,5 +159,7 @@ def load_paying_account(
     if key is not None:
         return load_account(KeyConfig(file=key, password_file=password_file))
     if network.key is None:
-        raise invalid_config_error("The network file has no `key`: set it, or pass --key.")
+        raise invalid_config_error(
+            "The network file has no `key`: set it, or pass --key. If the account is a Safe, pass --safe."
+        )
     return load_account(network.key)

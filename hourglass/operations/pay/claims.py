@@ -10,7 +10,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError
 from hourglass.operations.arguments import fetch_execution_workflow
 from hourglass.operations.pay.batches import batch_claims
-from hourglass.operations.pay.shares import PER_SHARE_ERRORS, PhaseShares, Share
+from hourglass.operations.pay.shares import PER_SHARE_ERRORS, UNSETTLED, PhaseShares, Share
 from hourglass.operations.pay.stream_bills import StreamBill
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
@@ -50,6 +50,10 @@ async def _read_unnamed(
         if bill is not None:
             streams = (stream for stream in bill.streams if stream.id.phase == index)
             found += [await bill.read_share(stream, shares.operator) for stream in streams]
+        if found[1:] and found[0] == UNSETTLED:
+            found[0] = Share(
+                "not settled: no fee for the final result. The stream's ticks are paid separately"
+            )
         claims += [Claim(shares.execution, index, "", share) for share in found]
     return claims
 

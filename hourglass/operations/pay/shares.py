@@ -31,6 +31,9 @@ class Share:
         return replace(self, outcome=f"not claimed: {reason}", call=None, is_declined=True)
 
 
+UNSETTLED = Share("not settled: the phase has not completed, or nothing was paid for it")
+
+
 @dataclass(frozen=True, slots=True)
 class PhaseShares:
     """Reads one operator's shares of the phase fees of one execution."""
@@ -51,7 +54,7 @@ class PhaseShares:
     async def _read(self, phase: PhaseIndex) -> Share:
         pool = await self.vault.reward_pool(self.execution, phase)
         if pool is None:
-            return Share("not settled: the phase has not completed, or nothing was paid for it")
+            return UNSETTLED
         table = await self.vault.chain.operator_table(pool.operator_set, pool.reference_timestamp)
         index = table.index_of(self.operator)
         if index is None:

@@ -182,3 +182,10 @@ def test_a_summary_has_the_recipient_the_main_arguments_and_the_value() -> None:
         (CallContract(OTHER, b"1234"), f"unknown function 0x31323334 of {OTHER}"),
     ):
         assert summarize_call(call, CHAIN)[1] == words
+
+
+def test_a_signer_reads_the_name_of_a_bundled_contract_but_not_of_an_altered_one() -> None:
+    code = load_contract("TrustPolicy").bytecode + bytes(32)
+    for deployed, name in ((code, "TrustPolicy"), (b"\0" + code[1:], "a contract")):
+        _, text = describe_call(CallContract(FACTORY, SALT + deployed), CHAIN)
+        assert text == f"deploy {name} to {compute_create2_address(deployed)}"
