@@ -90,6 +90,12 @@ contract LocalAllocationManager is
 
     /// @notice An AVS has published its description.
     event AVSMetadataURIUpdated(address indexed avs, string metadataURI);
+    /// @notice An operator set has a new slasher from `effectBlock` on.
+    event SlasherUpdated(OperatorSet operatorSet, address slasher, uint32 effectBlock);
+    /// @notice An operator has lost `wadSlashed` of its whole stake in each strategy, where 1e18 is 100 %.
+    event OperatorSlashed(
+        address operator, OperatorSet operatorSet, address[] strategies, uint256[] wadSlashed, string description
+    );
 
     /// @notice The AVS must call `updateAVSMetadataURI` first.
     error NonexistentAVSMetadata();
@@ -139,14 +145,14 @@ contract LocalAllocationManager is
     /// @notice Creates operator sets.
     function createOperatorSets(address avs, NewSet[] calldata sets) external actsFor(avs) {
         for (uint256 i = 0; i < sets.length; ++i) {
-            _create(avs, sets[i].operatorSetId, sets[i].strategies).slasher = avs;
+            _create(avs, sets[i].operatorSetId, sets[i].strategies, avs);
         }
     }
 
     /// @notice Creates operator sets with their slashers.
     function createOperatorSets(address avs, NewSetWithSlasher[] calldata sets) external actsFor(avs) {
         for (uint256 i = 0; i < sets.length; ++i) {
-            _create(avs, sets[i].operatorSetId, sets[i].strategies).slasher = sets[i].slasher;
+            _create(avs, sets[i].operatorSetId, sets[i].strategies, sets[i].slasher);
         }
     }
 
@@ -157,8 +163,7 @@ contract LocalAllocationManager is
         address[] calldata recipients
     ) external actsFor(avs) {
         for (uint256 i = 0; i < sets.length; ++i) {
-            Set storage set = _create(avs, sets[i].operatorSetId, sets[i].strategies);
-            (set.slasher, set.recipient) = (sets[i].slasher, recipients[i]);
+            _create(avs, sets[i].operatorSetId, sets[i].strategies, sets[i].slasher).recipient = recipients[i];
         }
     }
 
@@ -182,6 +187,7 @@ contract LocalAllocationManager is
         Set storage stored = _existing(set.avs, set.id);
         (stored.slasher, stored.nextSlasher) = (getSlasher(set), slasher);
         stored.nextSlasherBlock = uint32(block.number) + SLASHER_CONFIGURATION_DELAY + 1;
+        emit SlasherUpdated(set, slasher, stored.nextSlasherBlock);
     }
 
     // ── Slashing ─────────────────────────────────────────────────────────────────────────────────────
@@ -202,6 +208,7 @@ contract LocalAllocationManager is
         set.slashes.push(Slash(params.strategies, shares, uint32(block.number) + SLASH_RESOLUTION_DELAY_BLOCKS));
         slashId = set.slashes.length;
         set.unpaidSlashIds.add(slashId);
+        _logSlash(key, params, shares);
     }
 
     /// @notice Pays the stake that a slash took to the operator set's recipient, or burns it.
@@ -452,11 +459,24 @@ contract LocalAllocationManager is
         return OPERATOR_SHARES * taken / FULL_MAGNITUDE;
     }
 
-    function _create(address avs, uint32 id, address[] calldata strategies) private returns (Set storage set) {
+    function _logSlash(OperatorSet memory key, SlashingParams memory params, uint256[] memory shares) private {
+        uint256[] memory wads = new uint256[](shares.length);
+        for (uint256 i = 0; i < wads.length; ++i) {
+            uint256 left = OPERATOR_SHARES * getMaxMagnitude(params.operator, params.strategies[i]) / FULL_MAGNITUDE;
+            if (shares[i] != 0) wads[i] = shares[i] * FULL_MAGNITUDE / (shares[i] + left);
+        }
+        emit OperatorSlashed(params.operator, key, params.strategies, wads, params.description);
+    }
+
+    function _create(address avs, uint32 id, address[] calldata strategies, address slasher)
+        private
+        returns (Set storage set)
+    {
         if (!_described[avs]) revert NonexistentAVSMetadata();
         set = _sets[avs][id];
         if (set.exists) revert InvalidOperatorSet();
-        set.exists = true;
+        (set.exists, set.slasher) = (true, slasher);
+        emit SlasherUpdated(OperatorSet(avs, id), slasher, uint32(block.number));
         _addStrategies(set, strategies);
     }
 
