@@ -13,6 +13,7 @@ from agent.releases.port import Releases
 from agent.sandbox.quota import MIB, Quota
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import MAX_WORKFLOW_LABELS, AgentStream, count_by_workflow
+from agent.slashing import notices
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
@@ -157,6 +158,7 @@ METRICS = (
     MISSING_TICKS,
     STREAM_NAMES,
     EQUIVOCATIONS,
+    *notices.METRICS,
 )
 
 KINDS: Mapping[type[Message], str] = {
@@ -211,6 +213,11 @@ class MetricSources(Protocol):
     @property
     def streams(self) -> Sequence[AgentStream]:
         """The operator's part in each running stream."""
+        ...
+
+    @property
+    def slashing(self) -> notices.SlashingNotices:
+        """The threats to the operator's stake."""
         ...
 
     @property
@@ -306,3 +313,4 @@ class AgentMetrics:
         )
         named = node.conflicts.named_at.items()
         yield EQUIVOCATIONS.with_samples({(str(aggregator),): at for aggregator, at in named})
+        yield from node.slashing.metric_families()

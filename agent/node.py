@@ -37,6 +37,7 @@ from agent.sandbox.quota import Quota
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import AgentStream
 from agent.self_check.other_agents import DuplicateAgentDetector
+from agent.slashing.notices import SlashingNotices
 from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import Delivery, Listeners, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
@@ -179,6 +180,7 @@ class AgentNode:
     """The duties in memory whose slot is known to exist, according to the chain or the journal."""
     io: NodeIO = field(init=False)
     reports: ReportSigner = field(init=False)
+    slashing: SlashingNotices = field(init=False)
     membership: SetMembership = field(default_factory=SetMembership)
     other_agents: DuplicateAgentDetector = field(default_factory=DuplicateAgentDetector)
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
@@ -201,6 +203,7 @@ class AgentNode:
     def __post_init__(self) -> None:
         self.io = NodeIO(self.identity, self.connections, self._schedule_duty_timer, self.tracer)
         self.reports = ReportSigner(self.identity, self.io)
+        self.slashing = SlashingNotices(str(self.identity.operator))
 
     @property
     def in_flight(self) -> int:

@@ -1,4 +1,4 @@
-"""Runs the periodic self-checks: operator sets, key registration, duplicate agents, missed phases and workers.
+"""Runs the periodic self-checks: operator sets, key registration, duplicate agents, missed phases, workers, slashes.
 
 Without these checks, a misconfiguration would surface only at the first phase, or never: an agent with a mistyped
 operator set address receives no requests.
@@ -12,6 +12,7 @@ import structlog
 
 from agent.config import AgentConfig
 from agent.node import AgentNode, configured_operator_sets
+from agent.slashing.watch import watch_slashing
 from hourglass.chain.client import EvmChain
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.logger import LogRateLimiter
@@ -37,6 +38,12 @@ async def run_self_checks(chain: EvmChain, config: AgentConfig, node: AgentNode)
         tasks = (
             group.create_task(_run_checks_forever(chain, config, node)),
             group.create_task(node.connections.workers.watch(node.refusal_counts)),
+            *(
+                group.create_task(
+                    watch_slashing(chain, config.chain, node.identity.operator, key, node.slashing)
+                )
+                for key in configured_operator_sets(config)
+            ),
         )
         await node.stopping.wait()
         for task in tasks:

@@ -358,6 +358,47 @@ groups:
           summary: "{{ $labels.instance }} reports that a TLS certificate of the bus expires in {{ $value | humanizeDuration }}."
           description: "Nodes cannot connect after the certificate expires. The bus administrator can renew it with `hourglass bus renew`."
 
+      - alert: HourglassOperatorAccused
+        expr: >-
+          hourglass_agent_accusation_veto_timestamp_seconds > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is accused in operator set {{ $labels.operator_set }}, and can be slashed from {{ $value | humanizeTimestamp }}."
+          description: "Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml` to see the accusation and the vetoer. If it is false, ask the vetoer to veto slash {{ $labels.slash }} before that time. Keep the journal."
+
+      - alert: HourglassOperatorSlashed
+        expr: >-
+          hourglass_agent_slashed_ratio > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Operator set {{ $labels.operator_set }} slashed {{ $value | humanizePercentage }} of the stake of {{ $labels.instance }}, in transaction {{ $labels.transaction }}."
+          description: "Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml` to see this slash and any pending ones. If a signing key is stolen or the slash was unjust, run `hourglass avs leave agent.yaml` now."
+
+      - alert: HourglassSlasherPending
+        expr: >-
+          hourglass_agent_leave_deadline_timestamp_seconds > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.slasher }} will become the slasher of operator set {{ $labels.operator_set }}. Leaving protects the stake only until block {{ $labels.block }}, about {{ $value | humanizeTimestamp }}."
+          description: "Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml` to see the new slasher's powers. Unless you accept them, run `hourglass avs leave agent.yaml` by that time. Leaving later only shortens the exposure."
+
+      - alert: HourglassSlasherChanged
+        expr: >-
+          hourglass_agent_slasher_changed_block > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.slasher }} has become the slasher of operator set {{ $labels.operator_set }}."
+          description: "Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml` to see its powers. Unless you accept them, run `hourglass avs leave agent.yaml` now. The stake stays slashable for EigenLayer's deallocation delay."
+
+      - alert: HourglassSlashingUnknown
+        expr: >-
+          hourglass_agent_slashing_unknown > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read all slashes of operator set {{ $labels.operator_set }}, and may miss an accusation."
+          description: "The log line `slashes could not be read` has the cause. The stake chain's endpoint must be current, and serve 30 days of logs. Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml` to check by hand."
+
       - alert: HourglassEvidenceFound
         expr: >-
           time() - hourglass_aggregator_evidence_timestamp_seconds < 3600

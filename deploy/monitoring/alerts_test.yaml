@@ -605,3 +605,56 @@ tests:
             exp_annotations:
               summary: "Operator 0x04 is absent from 2 of its streams."
               description: "Ask the operator to check its agent and data sources. `hourglass health URL` shows the reason."
+
+  - name: an operator's stake is at risk
+    interval: 1m
+    input_series:
+      - series: 'hourglass_agent_accusation_veto_timestamp_seconds{instance="agent-1", operator_set="0x0a/1", slasher="0x05", slash="0x06"}'
+        values: 1800000000x20
+      - series: 'hourglass_agent_slashed_ratio{instance="agent-1", operator_set="0x0a/1", transaction="0x07"}'
+        values: 0.25x20
+      - series: 'hourglass_agent_leave_deadline_timestamp_seconds{instance="agent-1", operator_set="0x0a/1", slasher="0x08", block="24000000"}'
+        values: 1800302400x20
+      - series: 'hourglass_agent_slasher_changed_block{instance="agent-1", operator_set="0x0a/1", slasher="0x05"}'
+        values: 23950000x20
+      - series: 'hourglass_agent_slashing_unknown{instance="agent-1", operator_set="0x0a/1"}'
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HourglassOperatorAccused
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "agent-1", operator_set: "0x0a/1", slasher: "0x05", slash: "0x06"}
+            exp_annotations:
+              summary: "agent-1 is accused in operator set 0x0a/1, and can be slashed from 2027-01-15 08:00:00 +0000 UTC."
+              description: "Run `hourglass evidence slashes 0x0a/1 --network agent.yaml` to see the accusation and the vetoer. If it is false, ask the vetoer to veto slash 0x06 before that time. Keep the journal."
+      - eval_time: 1m
+        alertname: HourglassOperatorSlashed
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "agent-1", operator_set: "0x0a/1", transaction: "0x07"}
+            exp_annotations:
+              summary: "Operator set 0x0a/1 slashed 25% of the stake of agent-1, in transaction 0x07."
+              description: "Run `hourglass evidence slashes 0x0a/1 --network agent.yaml` to see this slash and any pending ones. If a signing key is stolen or the slash was unjust, run `hourglass avs leave agent.yaml` now."
+      - eval_time: 1m
+        alertname: HourglassSlasherPending
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "agent-1", operator_set: "0x0a/1", slasher: "0x08", block: "24000000"}
+            exp_annotations:
+              summary: "0x08 will become the slasher of operator set 0x0a/1. Leaving protects the stake only until block 24000000, about 2027-01-18 20:00:00 +0000 UTC."
+              description: "Run `hourglass evidence slashes 0x0a/1 --network agent.yaml` to see the new slasher's powers. Unless you accept them, run `hourglass avs leave agent.yaml` by that time. Leaving later only shortens the exposure."
+      - eval_time: 1m
+        alertname: HourglassSlasherChanged
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "agent-1", operator_set: "0x0a/1", slasher: "0x05"}
+            exp_annotations:
+              summary: "0x05 has become the slasher of operator set 0x0a/1."
+              description: "Run `hourglass evidence slashes 0x0a/1 --network agent.yaml` to see its powers. Unless you accept them, run `hourglass avs leave agent.yaml` now. The stake stays slashable for EigenLayer's deallocation delay."
+      - eval_time: 14m
+        alertname: HourglassSlashingUnknown
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: HourglassSlashingUnknown
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "agent-1", operator_set: "0x0a/1"}
+            exp_annotations:
+              summary: "agent-1 cannot read all slashes of operator set 0x0a/1, and may miss an accusation."
+              description: "The log line `slashes could not be read` has the cause. The stake chain's endpoint must be current, and serve 30 days of logs. Run `hourglass evidence slashes 0x0a/1 --network agent.yaml` to check by hand."

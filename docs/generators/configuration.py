@@ -173,7 +173,7 @@ def commands() -> str:
     common = [row for row, times in used.items() if times >= COMMON_OPTION_THRESHOLD]
     lines = [
         NOTE + "# Commands\n",
-        "Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout.\n",
+        "Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout, 5 pending.\n",
         COMPLETION,
         "The following options are common to many commands:\n",
         *table(("Option", "Description"), common),

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.slasher import WAD, Powers, Slasher, SlashingScope, Terms
 from hourglass.chain.codec import load_contract
+from hourglass.chain.slashing import read_slashers
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 
@@ -53,14 +54,11 @@ async def read_exposures(scope: SlashingScope, key: OperatorSetId) -> list[Expos
     """Return the exposure to the current slasher, and then to a pending one. Raises ChainError."""
     chain, abi = scope.history.chain, load_contract("LocalAllocationManager")
     recipient = None
-    # Older versions of EigenLayer lack these views. The AVS itself slashes there.
+    # Older versions of EigenLayer lack these views.
     if await chain.view_or_none(abi, scope.manager, "isRedistributingOperatorSet", key):
         recipient = await chain.view_or_none(abi, scope.manager, "getRedistributionRecipient", key)
-    current = await chain.view_or_none(abi, scope.manager, "getSlasher", key)
-    slashers = [(current if current and any(current) else key.avs, 0)]
-    pending = await chain.view_or_none(abi, scope.manager, "getPendingSlasher", key)
-    if pending and any(pending[0]) and pending[0] != current:
-        slashers.append(pending)
+    current, pending = await read_slashers(chain, scope.manager, key)
+    slashers = [(current, 0), pending] if pending else [(current, 0)]
     exposures = []
     for address, block in slashers:
         slasher = Slasher(scope, address)

@@ -36,10 +36,10 @@ class History:
 
     chain: EvmChain
     cache: LogCache | None = None
-    _searches: dict[tuple[Address, Topics], Search] = field(default_factory=dict)
+    _searches: dict[tuple[Address | None, Topics], Search] = field(default_factory=dict)
 
-    async def logs_since(self, first: int, emitter: Address, topics: Topics) -> list[ChainLog]:
-        """Return a contract's matching logs from a block on. Raises ChainError."""
+    async def logs_since(self, first: int, emitter: Address | None, topics: Topics) -> list[ChainLog]:
+        """Return the matching logs of a contract, or of all contracts, from a block on. Raises ChainError."""
         return await self._search(first, emitter, topics, None)
 
     async def role_holders(self, state_machine: Address) -> list[tuple[bytes, Address]]:
@@ -72,7 +72,7 @@ class History:
         return role
 
     async def _search(
-        self, first: int, emitter: Address, topics: Topics, admin_role: bytes | None
+        self, first: int, emitter: Address | None, topics: Topics, admin_role: bytes | None
     ) -> list[ChainLog]:
         """Extend the known search to the blocks from `first` to the head. Only a timelock has an `admin_role`."""
         head, root = await self.chain.head(), None
@@ -80,14 +80,21 @@ class History:
         cache = self.cache if head.number > MAX_RANGE else None
         settled = head.number - REORG_MARGIN_BLOCKS
         if cache is not None:
-            if admin_role is not None:
+            if emitter is not None and admin_role is not None:
                 root, head = await self._storage_root(emitter), await self.chain.head()
             settled = await estimate_span_start_block(self.chain, head, SETTLED_SPAN)
         start = max(0, min(first, settled + 1))
         known = await self._known_search(emitter, topics, cache) or Search(start, start - 1)
         logs = [
-            ChainLog(BlockNumber(block), emitter, words, data, TxHash(tx_hash), index)
-            for block, words, data, tx_hash, index in known.logs
+            ChainLog(
+                BlockNumber(block),
+                emitter or Address(known.emitters[position]),
+                words,
+                data,
+                TxHash(tx_hash),
+                index,
+            )
+            for position, (block, words, data, tx_hash, index) in enumerate(known.logs)
         ]
         skip_after, skip_until = known.last + MAX_RANGE, head.number - MAX_RANGE
         if root is not None and root == known.storage_root and skip_after < skip_until:
@@ -101,19 +108,24 @@ class History:
         # The hash is read before the logs, so that a reorg during the search invalidates the result.
         last_hash = None if cache is None else (await require_block(self.chain, last)).hash
         if first < known.first:
-            if not _shows_creation(logs, emitter, admin_role):
+            if emitter is None or not _shows_creation(logs, emitter, admin_role):
                 logs = await self._read(first, known.first - 1, emitter, topics) + logs
             known = replace(known, first=first)
         logs += await self._read(known.last + 1, head.number, emitter, topics)
-        if root is not None and root != await self._storage_root(emitter):
+        if emitter is not None and root is not None and root != await self._storage_root(emitter):
             root = None
         stored = tuple((log.block, log.topics, log.data, bytes(log.tx_hash), log.log_index) for log in logs)
-        search = self._searches[emitter, topics] = Search(known.first, last, last_hash, stored, root)
+        emitters = () if emitter else tuple(bytes(log.emitter) for log in logs)
+        search = self._searches[emitter, topics] = Search(
+            known.first, last, last_hash, stored, root, emitters
+        )
         if cache is not None:
             cache.save(self.chain, emitter, topics, search)
         return [log for log in logs if log.block >= first]
 
-    async def _known_search(self, emitter: Address, topics: Topics, cache: LogCache | None) -> Search | None:
+    async def _known_search(
+        self, emitter: Address | None, topics: Topics, cache: LogCache | None
+    ) -> Search | None:
         """Return this run's search or else a stored search, unless a reorg has replaced its last block."""
         own = self._searches.get((emitter, topics))
         if cache is None or (search := own or cache.load(self.chain, emitter, topics)) is None:
@@ -132,7 +144,7 @@ class History:
         except ChainError:
             return None
 
-    async def _read(self, first: int, last: int, emitter: Address, topics: Topics) -> list[ChainLog]:
+    async def _read(self, first: int, last: int, emitter: Address | None, topics: Topics) -> list[ChainLog]:
         read = partial(self.chain.logs_matching, emitter, topics)
         ranges = read_in_ranges(read, BlockNumber(first), BlockNumber(last), size=sparse_search_range_size())
         return [log async for _, logs in ranges for log in logs]

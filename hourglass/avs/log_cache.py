@@ -37,6 +37,8 @@ class Search:
     """Each log's block, topics, data, transaction and index, oldest first. Logs after `last` may be reorged out."""
     storage_root: bytes | None = None
     """The root of the contract's storage after these logs, if known."""
+    emitters: tuple[bytes, ...] = ()
+    """Each log's contract, in a search of all contracts."""
 
 
 SEARCH = TypeAdapter(Search)
@@ -56,14 +58,14 @@ class LogCache:
         """Return the cache that all of this user's commands share."""
         return cls(cache_folder() / "logs", notify)
 
-    def load(self, chain: EvmChain, emitter: Address, topics: Topics) -> Search | None:
+    def load(self, chain: EvmChain, emitter: Address | None, topics: Topics) -> Search | None:
         """Return a stored search. The caller must check that its last block is still on the chain."""
         try:
             return SEARCH.validate_json(self._path(chain, emitter, topics).read_bytes())
         except (OSError, ValidationError):
             return None
 
-    def save(self, chain: EvmChain, emitter: Address, topics: Topics, search: Search) -> None:
+    def save(self, chain: EvmChain, emitter: Address | None, topics: Topics, search: Search) -> None:
         """Store a search."""
         with suppress(OSError):
             write_atomically(self._path(chain, emitter, topics), SEARCH.dump_json(search).decode())
@@ -77,7 +79,7 @@ class LogCache:
                 "Delete that folder to search the chains again."
             )
 
-    def _path(self, chain: EvmChain, emitter: Address, topics: Topics) -> Path:
+    def _path(self, chain: EvmChain, emitter: Address | None, topics: Topics) -> Path:
         # Another provider gets its own search, because changing it is the remedy for incomplete logs.
         query = f"{FORMAT} {urlsplit(chain.rpc.url).hostname} {[topic and topic.hex() for topic in topics]}"
-        return self.folder / f"{chain.chain_id}-{emitter}-{keccak(query.encode())[:8].hex()}.json"
+        return self.folder / f"{chain.chain_id}-{emitter or 'all'}-{keccak(query.encode())[:8].hex()}.json"

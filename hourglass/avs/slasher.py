@@ -6,25 +6,24 @@ therefore counts as genuine only at a CREATE2 address of a bundled build.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from enum import IntEnum
 from typing import Any, Self
 
 from hourglass.avs.history import History
+from hourglass.avs.log_cache import LogCache
 from hourglass.chain.builds import builds_of
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import declare_functions, load_contract
+from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.chain.port import ChainLog
 from hourglass.chain.roles import ROLES
+from hourglass.chain.slashing import SENTENCE_OF, Stage
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, OperatorSetId
 
 SLASHER, JUDGE = "AllocationManagerSlasher", "EquivocationJudge"
 ADMIN_ROLE, ACCUSER_ROLE, VETOER_ROLE = ROLES["admin"], keccak(b"JUDGE_ROLE"), keccak(b"GUARDIAN_ROLE")
 WAD = 10**18
-SENTENCE_OF = declare_functions("sentenceOf(bytes32)(((address,uint32),address,uint64,uint64,uint8,bytes))")
-"""Reads the description as bytes. An accuser could otherwise make the list unreadable with invalid UTF-8."""
 SALTS = tuple(keccak(SALT + bytes([generation])) for generation in range(256))
 """The salts of an AVS's successive slashers, and of a slasher's judges."""
 
@@ -58,15 +57,6 @@ class Powers:
     arbiters: tuple[Address, ...]
     """The other accounts that may accuse. They need no proof."""
     vetoers: tuple[Address, ...]
-
-
-class Stage(IntEnum):
-    """The state of a slash."""
-
-    NONE = 0
-    PENDING = 1
-    VETOED = 2
-    EXECUTED = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,11 +94,20 @@ class SlashingScope:
     """A block that probably precedes the slasher's creation."""
 
     @classmethod
-    async def find(cls, source: EvmChain, stake: EvmChain, manager: Address, key_registrar: Address) -> Self:
+    async def find(
+        cls,
+        source: EvmChain,
+        stake: EvmChain,
+        manager: Address,
+        key_registrar: Address,
+        cache: LogCache | None = None,
+    ) -> Self:
         """Return the scope of the state machine that `source` is connected to. Raises ChainError."""
         if source.chain_id != stake.chain_id:
-            return cls(History(stake), manager, key_registrar, None)
-        return cls(History(stake), manager, key_registrar, source.state_machine, await source.start_block())
+            return cls(History(stake, cache), manager, key_registrar, None)
+        return cls(
+            History(stake, cache), manager, key_registrar, source.state_machine, await source.start_block()
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +206,7 @@ class Slasher:
         """Return every `RoleGranted` log, or none if the factory's grant in the constructor is not the first."""
         for first in dict.fromkeys((self.scope.likely_first, 0)):
             logs = await self._logs(SLASHER, self.address, "RoleGranted", first)
-            if logs and _topic(logs[0], 3) == FACTORY:
+            if logs and logs[0].topics[3:] and _topic(logs[0], 3) == FACTORY:
                 return logs
         return []
 

@@ -174,11 +174,11 @@ class EventReader:
         return FollowedEvents(decoding.decode_events(self.calls.machine, own), by_contract)
 
     async def logs_matching(
-        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+        self, emitter: Address | None, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
-        """Return a contract's logs in a block range, in order. A topic of None matches any value."""
+        """Return a contract's logs in a block range, in order. An emitter or a topic of None matches any."""
         query = {
-            "address": str(emitter),
+            **({} if emitter is None else {"address": str(emitter)}),
             "fromBlock": hex(first),
             "toBlock": hex(last),
             "topics": [None if topic is None else "0x" + topic.hex() for topic in topics],

@@ -1,6 +1,12 @@
 """Probes how much state and how many logs a connection serves. Each probe raises ChainError if it cannot tell."""
 
-from hourglass.chain.block_time import BlockSpan, estimate_span_start_block, measure_block_time_s
+from hourglass.chain.block_time import (
+    BlockSpan,
+    estimate_span_start_block,
+    measure_block_time_s,
+    require_block,
+)
+from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE
 from hourglass.chain.port import Chain, ChainState
 from hourglass.errors import ChainError
@@ -50,3 +56,22 @@ async def keeps_logs_since_deployment(chain: Chain) -> bool:
     """Return True if the endpoint has the events of the state machine's first block."""
     first = await chain.start_block()
     return bool(await chain.logs_matching(chain.state_machine, (), first, first))
+
+
+async def require_logs_of(chain: EvmChain, number: int) -> None:
+    """Raise ChainError if a block's header shows logs, but the endpoint returns none, as some do after pruning."""
+    if not (block := await require_block(chain, number)).log_bloom:
+        return
+    try:
+        if await chain.isolated().logs_matching(None, (), block.number, block.number):
+            return
+    except ChainError as error:
+        # Some providers reject every query without an address.
+        if error.reason is Reason.ENDPOINT_REFUSED:
+            return
+        raise
+    pruned = ChainError(
+        Reason.ENDPOINT_REFUSED, f"The endpoint of chain {chain.chain_id} lacks the logs of block {number}."
+    )
+    pruned.advice = "Use an endpoint that keeps the logs from that block on. It need not keep old state."
+    raise pruned

@@ -46,7 +46,7 @@ def root(
 ) -> None:
     """Run multi-phase workflows for EigenLayer AVSs, with each phase certified by a stake quorum.
 
-    Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout.
+    Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout, 5 pending (--check).
     """
 
 

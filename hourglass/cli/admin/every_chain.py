@@ -106,9 +106,11 @@ async def on_every_chain(
     return rows
 
 
-def finish(rows: list[Row], output: Format) -> None:
-    """Print the chains' rows, and exit with 1 if a chain failed."""
+def finish(rows: list[Row], output: Format, is_pending: bool = False) -> None:
+    """Print the chains' rows. Exit with 5 if something is pending, or else with 1 if a chain failed."""
     columns = dict.fromkeys((name for row in rows for name in row), "")
     print_rows(output, "", [columns | row for row in rows])
+    if is_pending:
+        raise typer.Exit(Exit.PENDING)
     if any(row["state"] == "failed" for row in rows):
         raise typer.Exit(Exit.FAILED)

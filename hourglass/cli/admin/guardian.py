@@ -5,13 +5,19 @@ from typing import Annotated
 
 import typer
 
+from hourglass.avs.history import History
+from hourglass.avs.log_cache import LogCache
+from hourglass.avs.proposals import find_proposals
+from hourglass.chain.block_time import first_block_since
 from hourglass.chain.codec import load_contract
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.timelock import Timelock
 from hourglass.cli.admin.every_chain import ChainsOption, Row, Site, finish, on_every_chain, payer_on
-from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output
+from hourglass.cli.common.output import Format, Output, print_rows
+from hourglass.cli.common.pending_check import CheckOption, require_complete_view
+from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
@@ -20,7 +26,7 @@ from hourglass.operations.timelocked import send_as_owner
 from hourglass.reasons import Reason
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import WORD_BYTES
+from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 app = typer.Typer()
 NO_POLICY = "no such policy"
@@ -131,8 +137,24 @@ async def veto(
 
 
 @app.command()
-async def status(context: Context, chain: ChainsOption = None, output: Output = Format.table) -> None:
-    """Show each chain's guard: its state, guardian and owner. Exits with 1 if a chain fails or has no guard."""
+async def status(
+    context: Context,
+    chain: ChainsOption = None,
+    check: CheckOption = False,
+    since: Annotated[
+        str,
+        typer.Option(
+            help="With --check, find proposals made after this time. Cover your policies' longest delay."
+        ),
+    ] = "30d",
+    output: Output = Format.table,
+) -> None:
+    """Show each chain's guard: its state, guardian and owner. Exits with 1 if a chain fails or has no guard.
+
+    With --check, the command also lists the pending proposals of every trust policy that the guardian can veto. Anyone
+    can deploy a policy that names the guard. To watch a single policy, use `hourglass policy show --check`.
+    """
+    cache = LogCache.of_user(print_note)
 
     async def step(site: Site) -> Row:
         guard = await _require_guard(site)
@@ -150,9 +172,38 @@ async def status(context: Context, chain: ChainsOption = None, output: Output = 
             "owner's delay": "none" if timelock is None else f"{await timelock.delay_s()} s",
             "last resumed": format_timestamp(resumed_at) if resumed_at else "",
             "can resume at": format_timestamp(resumes_at) if resumes_at else "",
+            **(
+                {"proposals": await _read_proposals(History(site.chain, cache), guardian, since)}
+                if check
+                else {}
+            ),
         }
 
-    finish(await on_every_chain(context, chain, step), output)
+    rows = await on_every_chain(context, chain, step)
+    proposals = [{"chain": row["chain"], **each} for row in rows for each in row.get("proposals", ())]
+    if output is not Format.json:
+        print_rows(
+            output,
+            "Pending proposals: veto with `hourglass guardian veto POLICY`" * bool(proposals),
+            proposals,
+        )
+        rows = [row | {"proposals": len(row["proposals"])} if "proposals" in row else row for row in rows]
+    finish(rows, output, is_pending=bool(proposals))
+
+
+async def _read_proposals(history: History, guardian: Address, since: str) -> list[Row]:
+    head = await history.chain.head()
+    first = await first_block_since(history.chain, head, parse_since(since, head.timestamp))
+    if not (proposals := await find_proposals(history, guardian, first, head.timestamp)):
+        await require_complete_view(history.chain, first)
+    return [
+        {
+            "policy": str(proposal.policy),
+            "definition": "0x" + proposal.definition.hex(),
+            "veto until": format_timestamp(proposal.admitted_at),
+        }
+        for proposal in proposals
+    ]
 
 
 async def _veto(site: Site, policy: DeployedContract, revoked: bytes | None) -> Row:

@@ -14,7 +14,9 @@ from hourglass.cli.admin.every_chain import Site, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.pending_check import CheckOption, require_complete_view
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
@@ -49,6 +51,7 @@ async def operations(
     chain: ChainOption = None,
     timelock: TimelockOption = None,
     since: SinceOption = "30d",
+    check: CheckOption = False,
     output: Output = Format.table,
 ) -> None:
     """List the timelock's operations that are waiting or ready, whoever scheduled them."""
@@ -66,6 +69,11 @@ async def operations(
         for operation in await _open_operations(contract, since, history)
     ]
     print_rows(output, "" if rows else f"No operation is open within --since {since}.", rows)
+    if check:
+        if rows:
+            raise typer.Exit(Exit.PENDING)
+        first = await first_block_since(site.chain, await site.chain.head(), parse_since(since, now))
+        await require_complete_view(site.chain, first)
 
 
 async def execute(

@@ -18,6 +18,7 @@ class Exit(IntEnum):
     USAGE = 2
     UNREACHABLE = 3
     TIMEOUT = 4
+    PENDING = 5
 
 
 def exit_code(error: HourglassError) -> Exit:

@@ -1,24 +1,29 @@
 """Connects the `evidence` commands to an operator set's slashers, and formats their slashes."""
 
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.avs.exposure import Exposure, read_exposures
+from hourglass.avs.log_cache import LogCache
 from hourglass.avs.networks import stake_settings
 from hourglass.avs.payouts import Payout, read_payouts
-from hourglass.avs.slasher import Slash, SlashingScope, Stage
+from hourglass.avs.slasher import Slash, SlashingScope
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.config import ChainConfig
+from hourglass.chain.config import ChainConfig, EigenLayerConfig
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
+from hourglass.chain.slashing import Stage
 from hourglass.chain.tables.core_chain import open_core_endpoint
+from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS
 from hourglass.cli.common.context import AccountContext
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
+from hourglass.reasons import RETRYABLE_RPC_REASONS
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
@@ -36,6 +41,8 @@ class SlashedSet:
     chain: EvmChain
     key: OperatorSetId
     exposures: list[Exposure]
+    unreadable: set[Address] = field(default_factory=set)
+    """The slashers whose slashes `read` had to leave out."""
 
     @property
     def exposure(self) -> Exposure:
@@ -45,24 +52,41 @@ class SlashedSet:
     @classmethod
     async def open(cls, context: AccountContext, key: OperatorSetId) -> "SlashedSet":
         """Connect to the stake chain. Raises ChainError, or ConfigError if no slasher has terms for the set."""
+        slashed = await cls.connect(context, key)
+        slashed.require_terms()
+        return slashed
+
+    @classmethod
+    async def connect(
+        cls, context: AccountContext, key: OperatorSetId, cache: LogCache | None = None
+    ) -> "SlashedSet":
+        """Like `open`, but accept slashers of any kind."""
         source, config = await context.chain(), context.network.chain
-        if (tables := source.eigenlayer) is None or config.eigenlayer is None:
+        contracts = source.eigenlayer.contracts if source.eigenlayer else CORE_CONTRACTS.get(source.chain_id)
+        if contracts is None:
             raise invalid_config_error(
                 "The network file has no `chain.eigenlayer`: use the AVS's network file."
             )
         stack, settings, chain = await context.enter_resource(AsyncExitStack()), config, source
-        core = await open_core_endpoint(config.eigenlayer, config.request_timeout_s, stack)
+        core = await open_core_endpoint(
+            config.eigenlayer or EigenLayerConfig(), config.request_timeout_s, stack
+        )
         if core is not None and (chain_id := await chain_id_of(core)) != source.chain_id:
             settings = stake_settings(config, chain_id)
             chain = EvmChain(
                 await open_endpoints(settings, stack, monotonic=True), chain_id, ZERO_ADDRESS, source.machine
             )
-        registrar = tables.contracts.key_registrar
+        registrar = contracts.key_registrar
         (manager,) = await chain.view(load_contract("LocalKeyRegistrar"), registrar, "allocationManager")
-        exposures = await read_exposures(await SlashingScope.find(source, chain, manager, registrar), key)
-        if not any(exposure.terms for exposure in exposures):
-            raise no_terms_error(key, exposures[0])
+        exposures = await read_exposures(
+            await SlashingScope.find(source, chain, manager, registrar, cache), key
+        )
         return cls(context, settings, chain, key, exposures)
+
+    def require_terms(self) -> None:
+        """Raise ConfigError unless a slasher has terms for the set."""
+        if not any(exposure.terms for exposure in self.exposures):
+            raise no_terms_error(self.key, self.exposure)
 
     def payer(self, role: str = "", holders: tuple[Address, ...] | None = None) -> Payer:
         """Return the command's account on the stake chain. Raises ConfigError unless it is among `holders`."""
@@ -84,15 +108,28 @@ class SlashedSet:
 
         A pending slasher's slashes are included, because their veto windows run before that slasher takes effect.
         """
-        found = [slash for each in self.exposures for slash in await each.slasher.slashes(self.key)]
+        found: list[Slash] = []
+        for each in self.exposures:
+            try:
+                found += await each.slasher.slashes(self.key)
+            except (ChainError, ValueError, TypeError, IndexError) as error:
+                # The owner can name any contract, which must not block the vetoes in a genuine slasher.
+                is_outage = isinstance(error, ChainError) and error.reason in RETRYABLE_RPC_REASONS
+                if each.powers is not None or is_outage:
+                    raise
+                self.unreadable.add(each.slasher.address)
+                print_note(
+                    f"! The slashes of {each.slasher.address} cannot be read: it is no genuine slasher."
+                )
         return found, (await self.chain.head()).timestamp
 
 
 def no_terms_error(key: OperatorSetId, exposure: Exposure) -> ConfigError:
     """Return the error for a slasher without terms for the operator set."""
     return invalid_config_error(
-        f"The slasher of operator set {key}, {exposure.slasher.address}, has no slashing terms. Add "
-        "`slashing` to the AVS file, apply it, and wait until the new slasher takes effect."
+        f"The slasher of operator set {key}, {exposure.slasher.address}, has no slashing terms, so there is nothing "
+        "to accuse or veto. An operator can leave with `hourglass avs leave`. The AVS's owner can add `slashing` to "
+        "the AVS file, apply it, and wait until the new slasher takes effect."
     )
 
 

@@ -4,17 +4,22 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.avs.log_cache import LogCache
 from hourglass.avs.payouts import Payout
-from hourglass.avs.slasher import Stage
+from hourglass.avs.slash_record import SlashRecord, read_slash_record
 from hourglass.chain.calls import CallContract
+from hourglass.chain.slashing import ExecutedSlash, Stage, read_leave_deadline
 from hourglass.cli.common.arguments import parse_operator_set
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.pending_check import CheckOption, require_complete_view
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.operators.slashed_set import SlashedSet, slash_fields
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import RevertedError
+from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import (
     Address,
@@ -35,6 +40,7 @@ async def slashes(
             help="Execute each slash whose veto window has ended, and pay out or burn the stake. Any account may.",
         ),
     ] = False,
+    check: CheckOption = False,
     yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
@@ -43,27 +49,76 @@ async def slashes(
     A slash takes nothing unless someone executes it before it expires. With --execute, the command exits with 1 if
     EigenLayer rejected a slash or a payout, which you can then retry. EigenLayer holds slashed stake for about a week:
     the command lists each payout's date, from which --execute pays it out.
+
+    The command also lists the last 30 days' executed slashes and changes of slasher, whoever the slasher was. For
+    --check, these are pending: a slash that can still be vetoed or executed, a due payout, and a pending slasher.
     """
-    slashed = await SlashedSet.open(context, parse_operator_set(operator_set))
+    # With --safe, the chain is a simulation, whose logs must not be cached.
+    cache = None if is_for_safe() else LogCache.of_user(print_note)
+    slashed = await SlashedSet.connect(context, parse_operator_set(operator_set), cache)
     if veto:
         await _veto(slashed, veto, yes)
     rejections = await _execute(slashed) if execute else []
     found, now = await slashed.read()
-    fields = {
+    fields: dict[str, Any] = {
         "slasher": str(slashed.exposure.slasher.address),
         "allocated stake": " ".join(exposure.describe() for exposure in slashed.exposures),
     }
     rows = [slash_fields(slash, now) for slash in found]
     payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
+    record = await read_slash_record(slashed.exposure.slasher.scope, slashed.key)
+    executed, changes = list(map(_executed_fields, record.slashes)), await _change_rows(slashed, record)
+    if not (executed or changes or payouts):
+        slashed.require_terms()
     if output is Format.json:
+        fields |= {"executed": executed, "slasher changes": changes}
         show_record(output, fields | {"slashes": rows, "payouts": payouts, "rejected": rejections})
     else:
         show_record(output, fields)
-        print_rows(output, "Slashes" if rows else "There are no slashes.", rows)
+        print_rows(output, "Slashes" if rows else "There are no slashes." * (not executed), rows)
+        print_rows(output, "Executed by EigenLayer in the last 30 days" * bool(executed), executed)
+        print_rows(output, "Changes of slasher" * bool(changes), changes)
         print_rows(output, "Payouts: run with --execute once they are due" * bool(payouts), payouts)
         print_rows(output, "Rejected" * bool(rejections), rejections)
     if rejections:
         raise typer.Exit(Exit.FAILED)
+    if check:
+        if any(row["state"] in ("pending", "due") for row in (*rows, *payouts, *changes)):
+            raise typer.Exit(Exit.PENDING)
+        await require_complete_view(slashed.chain, record.first_block)
+        if slashed.unreadable or slashed.exposure.terms is None:
+            print_note(
+                f"! {slashed.exposure.slasher.address} can slash without a proposal that this command sees."
+            )
+            raise typer.Exit(Exit.FAILED)
+
+
+async def _change_rows(slashed: SlashedSet, record: SlashRecord) -> list[dict[str, Any]]:
+    rows = [
+        {"slasher": str(change.slasher), "state": "done", "from block": change.effect_block, "leave by": ""}
+        for change in record.changes
+    ]
+    for pending in slashed.exposures[1:]:
+        slasher, head = pending.slasher, await slashed.chain.head()
+        _, time = await read_leave_deadline(slashed.chain, slasher.scope.manager, head, pending.from_block)
+        rows.append(
+            {
+                "slasher": str(slasher.address),
+                "state": "pending",
+                "from block": pending.from_block,
+                "leave by": format_timestamp(time),
+            }
+        )
+    return rows
+
+
+def _executed_fields(slash: ExecutedSlash) -> dict[str, Any]:
+    return {
+        "operator": str(slash.operator),
+        "share of stake": f"{slash.share * 100:.4g}%",
+        "block": slash.block,
+        "transaction": "0x" + slash.transaction.hex(),
+    }
 
 
 async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:

@@ -7,7 +7,9 @@ import typer
 from hourglass.certificate.digests import definition_hash
 from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.pending_check import CheckOption, require_complete_view
 from hourglass.cli.common.policy_argument import require_policy
 from hourglass.cli.common.policy_fields import describe_policy
 from hourglass.cli.common.policy_options import ReleaseOption, parse_release
@@ -53,6 +55,7 @@ async def show(
     ] = None,
     creator: CreatorOption = None,
     on_chain: ChainOption = None,
+    check: CheckOption = False,
     output: Output = Format.table,
 ) -> None:
     """Show a policy's rules, its current and pending definitions, and the state of its guard."""
@@ -72,6 +75,10 @@ async def show(
             "trusted": await policy.read_one("isTrusted", registered.definition_hash),
         }
     show_record(output, fields)
+    if check:
+        if fields["pending definition"]:
+            raise typer.Exit(Exit.PENDING)
+        await require_complete_view(chain)
 
 
 @app.command()

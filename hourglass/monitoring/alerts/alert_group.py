@@ -117,7 +117,7 @@ class AlertGroup:
             "summary": render_template(rule.summary, labels, value),
             "description": render_template(rule.remedy, labels, value),
         }
-        for cause in filter(None, (cause_of(*label) for label in sorted(series_labels))):
+        for cause in filter(None, (cause_of(*label) for label in sorted(series_labels) if rule.shows_cause)):
             annotations["reason"] = f"{cause.reason.code}: {cause}"
         return labels, annotations
 
@@ -171,6 +171,7 @@ VALUE_FORMATTERS: Mapping[str | None, Callable[[float], str]] = {
     None: lambda value: f"{value:.6g}",
     "humanizePercentage": lambda value: f"{value * 100:.4g}%",
     "humanizeDuration": _humanize_duration,
+    "humanizeTimestamp": lambda value: f"{datetime.fromtimestamp(value, UTC):%Y-%m-%d %H:%M:%S} +0000 UTC",
 }
 
 

@@ -36,6 +36,8 @@ class Rule:
     """Maximum number of firing alerts, and of resolved ones, in one notification. Set it if a third party decides how
     many there are. That party could otherwise make every notification too large for the webhook.
     """
+    shows_cause: bool = True
+    """False if a node's error for one of the labels, such as an operator set's stale table, is unrelated."""
 
 
 MINUTE_S = 60
@@ -50,6 +52,7 @@ THRESHOLD = MetricSeries("hourglass_aggregator_threshold_ratio")
 TABLE_STALE_AT = MetricSeries("hourglass_aggregator_table_stale_timestamp_seconds")
 TABLE_DUE_AT = MetricSeries("hourglass_aggregator_table_due_timestamp_seconds")
 CONFIRMATIONS = MetricSeries("hourglass_aggregator_setting", {"name": "chain.confirmations"})
+LIST_SLASHES = "Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml`"
 
 
 def _any_node_condition(name: str, condition: Callable[[MetricSeries], Expression]) -> Expression:
@@ -438,6 +441,64 @@ RULES = (
         "}}.",
         "Nodes cannot connect after the certificate expires. The bus administrator can renew it with `hourglass "
         "bus renew`.",
+    ),
+    Rule(
+        "HourglassOperatorAccused",
+        MetricSeries("hourglass_agent_accusation_veto_timestamp_seconds") > 0,
+        0,
+        AlertSeverity.CRITICAL,
+        "{{ $labels.instance }} is accused in operator set {{ $labels.operator_set }}, and can be slashed from "
+        "{{ $value | humanizeTimestamp }}.",
+        LIST_SLASHES + " to see the accusation and the vetoer. If it is false, ask the vetoer to veto slash "
+        "{{ $labels.slash }} before that time. Keep the journal.",
+        max_alerts=10,
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassOperatorSlashed",
+        MetricSeries("hourglass_agent_slashed_ratio") > 0,
+        0,
+        AlertSeverity.CRITICAL,
+        "Operator set {{ $labels.operator_set }} slashed {{ $value | humanizePercentage }} of the stake of "
+        "{{ $labels.instance }}, in transaction {{ $labels.transaction }}.",
+        LIST_SLASHES
+        + " to see this slash and any pending ones. If a signing key is stolen or the slash was unjust, "
+        "run `hourglass avs leave agent.yaml` now.",
+        max_alerts=10,
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassSlasherPending",
+        MetricSeries("hourglass_agent_leave_deadline_timestamp_seconds") > 0,
+        0,
+        AlertSeverity.CRITICAL,
+        "{{ $labels.slasher }} will become the slasher of operator set {{ $labels.operator_set }}. Leaving protects "
+        "the stake only until block {{ $labels.block }}, about {{ $value | humanizeTimestamp }}.",
+        LIST_SLASHES + " to see the new slasher's powers. Unless you accept them, run `hourglass avs leave "
+        "agent.yaml` by that time. Leaving later only shortens the exposure.",
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassSlasherChanged",
+        MetricSeries("hourglass_agent_slasher_changed_block") > 0,
+        0,
+        AlertSeverity.WARNING,
+        "{{ $labels.slasher }} has become the slasher of operator set {{ $labels.operator_set }}.",
+        LIST_SLASHES
+        + " to see its powers. Unless you accept them, run `hourglass avs leave agent.yaml` now. The "
+        "stake stays slashable for EigenLayer's deallocation delay.",
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassSlashingUnknown",
+        MetricSeries("hourglass_agent_slashing_unknown") > 0,
+        15 * MINUTE_S,
+        AlertSeverity.CRITICAL,
+        "{{ $labels.instance }} cannot read all slashes of operator set {{ $labels.operator_set }}, and may miss an "
+        "accusation.",
+        "The log line `slashes could not be read` has the cause. The stake chain's endpoint must be current, and "
+        "serve 30 days of logs. " + LIST_SLASHES + " to check by hand.",
+        shows_cause=False,
     ),
     Rule(
         "HourglassEvidenceFound",

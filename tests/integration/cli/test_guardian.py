@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
+from closed_port import CLOSED_URL
+from cron_lines import cron_mail
 from real_safe import RealSafe
 from safe_commands import DELAY_S, SafeUser, deploy_timelock
 from shared_chain import SharedChain
@@ -94,10 +96,12 @@ async def test_the_guardian_stops_both_chains_and_only_the_owner_resumes(guarded
     assert all(row["state"] == "stopped" and row["can resume at"] for row in shown)
     assert all(row["guardian's ether"].replace(".", "", 1).isdigit() for row in shown)
     assert len(await user.ask("admin", "operations", "--chain", "8453")) == 2
+    await user.ask("admin", "operations", "--check", code=5)
 
     await guarded.pass_the_delay()
     assert await guarded.as_owner("resume") == ["running"] * 2
     assert await guarded.as_owner("replace", NEWCOMER) == ["done"] * 2
+    assert await user.ask("admin", "operations", "--check") == []
     refused = await guarded.as_guardian("stop", code=1)
     assert states(refused) == ["failed"] * 2
     assert all(row["remedy"].startswith("Only the guardian or the owner may") for row in refused)
@@ -128,18 +132,49 @@ async def test_a_silent_chain_does_not_delay_the_stop_of_the_other(guarded: Guar
     assert (rows[silent]["state"], rows[1 - silent]["state"]) == ("failed", "stopped")
 
 
-async def policy_with_proposal(guarded: Guarded) -> Address:
-    """Deploy a policy that trusts TWO_PHASES, and propose a version that waits for an hour."""
-    chain, first = guarded.safes[0].chain, TWO_PHASES
+async def policy_with_proposal(guarded: Guarded, index: int = 0, guardian: str | None = None) -> Address:
+    """Deploy a policy that trusts TWO_PHASES, and propose a version that waits for an hour.
+
+    With `guardian`, the policy gets a guard of its own.
+    """
+    chain, first = guarded.safes[index].chain, TWO_PHASES
     owner = chain.accounts[0]
     phases = [phase_definition_tuple(phase) for phase in first.phases]
     rules = NEWCOMER, [(NEWCOMER, phase.operator_set_id) for phase in first.phases], 1, 0, 3_600, 60, True
     script = await DeploymentScript.for_account(chain, owner)
-    accounts = str(guarded.guards[0]), str(owner.address), str(owner.address)
+    guard = script.deploy("Guard", str(owner.address), guardian) if guardian else guarded.guards[index]
+    accounts = str(guard), str(owner.address), str(owner.address)
     policy = script.deploy("TrustPolicy", *accounts, rules, [], (first.name, phases, [], 0))
     script.call("TrustPolicy", policy, 500_000, "propose", first.name, phases[:1], [], 0)
     await script.run()
     return policy
+
+
+async def test_cron_learns_of_each_proposal_that_the_guardian_can_veto(
+    guarded: Guarded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    user, check = guarded.user, ("guardian", "status", "--check")
+    monkeypatch.setattr("hourglass.avs.history.MAX_RANGE", 0)  # a young chain's searches are not cached
+    await policy_with_proposal(guarded, guardian=NEWCOMER)
+    assert [row["proposals"] for row in await user.ask(*check)] == [[], []]
+    assert await cron_mail("trust-policies.md", user.folder) == ""
+
+    here = str(await policy_with_proposal(guarded, guardian=str(guarded.guardian.address)))
+    there = str(await policy_with_proposal(guarded, 1))
+    await guarded.safes[1].chain.request("anvil_mine", 100, 12)
+    for _ in ("searched", "cached"):
+        rows = await user.ask(*check, code=5)
+        assert [[each["policy"] for each in row["proposals"]] for row in rows] == [[here], [there]]
+    shown = await user.ask("policy", "show", here, "--check", code=5)
+    assert shown["admitted at"] == rows[0]["proposals"][0]["veto until"]
+    assert there in await cron_mail("trust-policies.md", user.folder)
+    await user.ask("guardian", "status", code=0)
+
+    user.settings["chains"][0]["rpc_url"] = CLOSED_URL
+    assert states(await user.ask(*check, code=5)) == ["running", "failed"]
+    await guarded.as_guardian("veto", here, "--chain", str(rows[0]["chain"]))
+    await user.ask("policy", "show", here, "--check", code=0)
+    await user.ask(*check, code=1)
 
 
 async def read_policy(guarded: Guarded, policy: Address, *call: Any) -> Any:

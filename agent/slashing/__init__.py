@@ -1,0 +1,1 @@
+"""Alerts the operator to accusations, slashes and changes of slasher."""

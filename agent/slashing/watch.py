@@ -1,0 +1,170 @@
+"""Polls the stake chain for accusations, slashes and changes of slasher.
+
+Every finding follows from the latest state and from recent logs, so nothing is stored. Each operator set has its own
+task and connection, so that a long search or a failing endpoint holds nothing that signing needs.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from agent.slashing.accusations import Accusations
+from agent.slashing.log_window import REORG_BLOCKS, LogWindow
+from agent.slashing.notices import (
+    ACCUSED,
+    MAX_NOTICES,
+    SLASHED,
+    SLASHER_CHANGED,
+    SLASHER_PENDING,
+    UNKNOWN,
+    SlashingNotices,
+)
+from hourglass.chain.block_time import BlockSpan, measure_block_time_s
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.operator_keys import open_operator_keys
+from hourglass.chain.port import Block, ChainLog
+from hourglass.chain.slashing import (
+    OPERATOR_SLASHED,
+    SEARCH_SPAN,
+    SLASHER_UPDATED,
+    SLOT_S,
+    ExecutedSlash,
+    completed_changes,
+    decode_slash,
+    decode_update,
+    read_leave_deadline,
+    read_slashers,
+)
+from hourglass.errors import ChainError
+from hourglass.workflow.identifiers import Address, OperatorSetId
+
+INTERVAL_S, MIN_INTERVAL_S = 300, 30
+READS_PER_VETO_WINDOW = 10
+"""Shortens the interval for a short veto window, such as a rehearsal's."""
+STEP_TIMEOUT_S = 60
+"""A longer search continues in the next read, so that old blocks cannot keep new ones from being read."""
+RECENT_SPAN = BlockSpan(7 * 86_400, 7 * 86_400 // SLOT_S)
+"""How long an executed slash or a completed change is reported."""
+
+
+async def watch_slashing(
+    source: EvmChain, config: ChainConfig, operator: Address, key: OperatorSetId, notices: SlashingNotices
+) -> None:
+    """Keep an operator set's notices current until cancelled. Returns at once on a network without EigenLayer."""
+    watch, time_scale = None, min(1.0, config.poll_interval_s)
+    notices.publish(UNKNOWN, key, {(): 1})
+    while True:
+        try:
+            if watch is None and not await source.uses_eigenlayer():
+                notices.publish(UNKNOWN, key, {})
+                return
+            async with open_operator_keys(config, operator, key) as stake:
+                stake.chain.max_lag = config.max_lag
+                watch = watch or SetWatch(stake.manager, key, operator, notices)
+                while True:
+                    await watch.read(stake.chain)
+                    notices.record_read(key, None)
+                    await asyncio.sleep(watch.interval_s * time_scale)
+        except Exception as error:
+            # No failure may stop the agent from signing, or end the watch.
+            notices.record_read(key, error)
+            is_unfinished = isinstance(error, TimeoutError)
+        await asyncio.sleep(
+            (MIN_INTERVAL_S if watch is None or is_unfinished else watch.interval_s) * time_scale
+        )
+
+
+class SetWatch:
+    """Reads what threatens one operator's stake in one operator set."""
+
+    def __init__(
+        self, manager: Address, key: OperatorSetId, operator: Address, notices: SlashingNotices
+    ) -> None:
+        self._manager, self._key, self._operator, self._notices = manager, key, operator, notices
+        self._updates = LogWindow(manager, (SLASHER_UPDATED,), partial(decode_update, key))
+        self._slashes = LogWindow(manager, (OPERATOR_SLASHED,), self._decode_own_slash)
+        self._accusations: dict[Address, Accusations] = {}
+        self._block_s = 0.0
+        self._current_since: dict[Address, int] = {}
+        """The current slasher, and the head at which this agent first read it."""
+
+    @property
+    def interval_s(self) -> float:
+        """The time until the next read."""
+        windows = (each.veto_window_s for each in self._accusations.values())
+        return max(MIN_INTERVAL_S, min([INTERVAL_S, *(s / READS_PER_VETO_WINDOW for s in windows if s)]))
+
+    async def read(self, chain: EvmChain) -> None:
+        """Publish whatever can be read. Then raise ChainError or TimeoutError if anything could not."""
+        head, failures = await chain.head(), list[Exception]()
+
+        async def attempt(step: Callable[..., Awaitable[None]], *arguments: object) -> None:
+            # A slasher may be any contract, and its failure must not hide the other findings.
+            try:
+                async with asyncio.timeout(STEP_TIMEOUT_S):
+                    await step(*arguments)
+            except (ChainError, TimeoutError) as error:
+                failures.append(error)
+
+        await attempt(chain.check_lag, head, chain.clock())
+        await attempt(self._read_slashers, chain, head)
+        self._block_s = self._block_s or await measure_block_time_s(chain, head)
+        first, recent = (
+            max(0, head.number - span.to_blocks(self._block_s)) for span in (SEARCH_SPAN, RECENT_SPAN)
+        )
+        for accusations in self._accusations.values():
+            await attempt(accusations.proposals.advance, chain, first, head.number)
+            await attempt(accusations.proposals.backfill, chain, first)
+            await attempt(accusations.refresh, chain, head)
+            self._publish_accusations()
+        for window, start in ((self._slashes, recent), (self._updates, first)):
+            await attempt(window.advance, chain, start, head.number)
+            await attempt(window.backfill, chain, start)
+        self._publish_slashes()
+        self._publish_change(recent, head.number)
+        if failures:
+            raise failures[0]
+
+    async def _read_slashers(self, chain: EvmChain, head: Block) -> None:
+        current, pending = await read_slashers(chain, self._manager, self._key)
+        self._current_since = {current: self._current_since.get(current, head.number)}
+        # The veto windows of a pending slasher run before it takes effect.
+        self._accusations = {
+            slasher: self._accusations.get(slasher) or Accusations(slasher, self._key, self._operator)
+            for slasher in ((current, pending[0]) if pending else (current,))
+        }
+        samples: dict[tuple[str, ...], float] = {}
+        if pending:
+            block, time = await read_leave_deadline(chain, self._manager, head, pending[1])
+            samples[str(pending[0]), str(block)] = time
+        self._notices.publish(SLASHER_PENDING, self._key, samples)
+
+    def _publish_accusations(self) -> None:
+        samples: dict[tuple[str, ...], float] = {
+            (str(slasher), "0x" + identifier.hex()): deadline
+            for slasher, accusations in self._accusations.items()
+            for identifier, deadline in accusations.deadlines.items()
+        }
+        self._notices.publish(ACCUSED, self._key, samples)
+
+    def _publish_slashes(self) -> None:
+        shares: dict[tuple[str, ...], float] = {}
+        for slash in self._slashes.events:
+            taken = shares.get(labels := ("0x" + slash.transaction.hex(),), 0)
+            shares[labels] = taken + (1 - taken) * slash.share
+        largest = sorted(shares.items(), key=lambda item: item[1])[-MAX_NOTICES:]
+        self._notices.publish(SLASHED, self._key, dict(largest))
+
+    def _publish_change(self, recent: int, head: int) -> None:
+        samples: dict[tuple[str, ...], float] = {}
+        for change in completed_changes(self._updates.events, head):
+            # An AVS cancels a change by naming its slasher again, whose first appointment may precede the window.
+            is_renewal = self._current_since.get(change.slasher, head) < change.effect_block - REORG_BLOCKS
+            if change.effect_block >= recent and not is_renewal:
+                samples = {(str(change.slasher),): change.effect_block}
+        self._notices.publish(SLASHER_CHANGED, self._key, samples)
+
+    def _decode_own_slash(self, log: ChainLog) -> ExecutedSlash | None:
+        slash = decode_slash(self._key, log)
+        return slash if slash and slash.operator == self._operator and slash.share else None

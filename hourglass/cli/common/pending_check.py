@@ -1,0 +1,23 @@
+"""The option `--check`, with which cron learns that something awaits a decision."""
+
+from typing import Annotated
+
+import typer
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.history_probes import require_logs_of
+
+CheckOption = Annotated[
+    bool,
+    typer.Option(
+        "--check",
+        help="For cron: exit with 5 if anything is pending, with 0 if nothing is, and with 1 to 4 if that is unknown.",
+    ),
+]
+
+
+async def require_complete_view(chain: EvmChain, first_block: int | None = None) -> None:
+    """Raise ChainError if the endpoint lags or lacks the logs from a block on. Both look like "nothing is pending"."""
+    await chain.check_lag(await chain.head(), chain.clock())
+    if first_block is not None:
+        await require_logs_of(chain, first_block)

@@ -1,0 +1,227 @@
+"""Operators and vetoers learn of accusations, slashes and changes of slasher in time."""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock, Mock, patch
+
+import pytest
+import yaml
+from avs_launch import start_launch
+from avs_operators import first_run, join
+from cron_lines import cron_mail
+from forked import hourglass_program
+from integration.cli.test_avs_slashing import DAY_S, RECIPIENT, WINDOW_S, Drill, start_drill
+from waiting import eventually
+from webhook_receiver import TOKEN, Pager, open_pager
+
+from agent.slashing.notices import ACCUSED, MAX_NOTICES, SLASHER_CHANGED, SLASHER_PENDING, SlashingNotices
+from agent.slashing.watch import SetWatch
+from hourglass.avs.deployment import MANAGER
+from hourglass.avs.slasher import SLASHER, WAD, Slasher
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import ChainLog
+from hourglass.errors import ChainError
+from hourglass.monitoring.metrics import Metric
+from hourglass.reasons import Reason
+from hourglass.testing.nats_server import NatsServer
+from hourglass.testing.rehearsal import STRATEGY
+from hourglass.workflow.abi import encode
+from hourglass.workflow.identifiers import Address
+
+pytestmark = pytest.mark.processes
+
+GUIDE = "slashing-and-rewards.md"
+
+
+@pytest.fixture
+async def drill(tmp_path: Path) -> AsyncIterator[Drill]:
+    async with start_launch(tmp_path) as launch, start_drill(launch, {"curve": "ecdsa"}) as started:
+        yield started
+
+
+def manager_of(drill: Drill) -> Address:
+    return Address.parse(str(drill.launch.rehearsal.addresses.allocation_manager))
+
+
+async def accuse(drill: Drill, name: str, number: int) -> str:
+    ruling = (
+        drill.key,
+        drill.launch.address(name),
+        number.to_bytes(32),
+        (await drill.chain.head()).timestamp,
+        "false",
+    )
+    await drill.launch.send(
+        drill.launch.account("arbiter"), SLASHER, drill.contracts["slasher"], "slash", *ruling
+    )
+    return f"0x{number:064x}"
+
+
+async def mine_to(drill: Drill, block: int) -> None:
+    await drill.launch.source.request("anvil_mine", block - (await drill.chain.head()).number)
+
+
+@asynccontextmanager
+async def run_agent(folder: Path, pager: Pager) -> AsyncIterator[Path]:
+    """Run the agent that `avs join` set up, with a bus, a webhook and faster polling. Yield its log."""
+    file, token, log = folder / "agent.yaml", folder / "token", folder / "log"
+    settings = yaml.safe_load(file.read_text())
+    token.write_text(TOKEN)
+    async with NatsServer.start(folder) as bus:
+        settings["chain"]["poll_interval_s"] = 0.03
+        alerts = {"url": pager.url, "token_file": str(token), "after_s": {"HourglassSlashingUnknown": 0}}
+        file.write_text(yaml.safe_dump(settings | {"bus": {"url": bus.url}, "alerts": alerts}))
+        with log.open("w") as output:
+            words = hourglass_program(), "agent", "run", "--config", str(file)
+            agent = await asyncio.create_subprocess_exec(*words, stdout=output, stderr=output)
+        try:
+            yield log
+        finally:
+            agent.terminate()
+            await agent.wait()
+
+
+async def test_a_joined_agent_alerts_its_operator_and_the_alerts_commands_work(
+    drill: Drill, tmp_path: Path
+) -> None:
+    launch, timelock, manager = drill.launch, drill.contracts["timelock"], manager_of(drill)
+    joined = await join(launch, *first_run(launch, "operator-5"), "--allocate", "50%")
+    file, victim = Path(joined["settings"]), joined["operator"]
+    assert await cron_mail(GUIDE, tmp_path, AVS=str(drill.key.avs)) == ""
+    slash = await accuse(drill, "operator-5", 1)
+    assert slash in await cron_mail(GUIDE, tmp_path, AVS=str(drill.key.avs))
+    await drill.call_as_timelock(MANAGER, manager, "updateSlasher", drill.key, timelock)
+
+    async with open_pager() as pager, run_agent(file.parent, pager) as log:
+
+        async def receive(name: str, status: str = "firing") -> Any:
+            await eventually(
+                lambda: [told[0] for told in pager.told(name)[-1:]] == [status], name, details=log.read_text
+            )
+            return pager.told(name)[-1][1]
+
+        async def follow(alert: Any, index: int = 0, *more: str) -> Any:
+            assert alert["labels"]["alertname"] in log.read_text()
+            assert "reason" not in alert["annotations"]
+            words = re.findall("`hourglass (.*?)`", alert["annotations"]["description"])[index].split()
+            return await launch.command(*(str(file) if word == file.name else word for word in words), *more)
+
+        accused, pending = await receive("HourglassOperatorAccused"), await receive("HourglassSlasherPending")
+        (row,) = (await follow(accused))["slashes"]
+        assert row["id"] == accused["labels"]["slash"] == slash
+        assert row["veto until"].replace("T", " ").removesuffix("Z") in accused["annotations"]["summary"]
+        (change,) = (await follow(pending))["slasher changes"]
+
+        # Leaving in the stated block protects the stake, and one block later would not.
+        await mine_to(drill, int(pending["labels"]["block"]) - 1)
+        assert (await follow(pending, 1, "-y"))["slashable until block"] == change["from block"] - 1
+        await drill.pass_time(WINDOW_S)
+        assert await drill.execute_slashes() == ["executed"]
+        await mine_to(drill, change["from block"])
+        taking = launch.address("operator-1"), 1, [STRATEGY], [WAD], "at will"
+        await drill.call_as_timelock(MANAGER, manager, "slashOperator", drill.key.avs, taking)
+
+        slashed = await receive("HourglassOperatorSlashed")
+        own, other = (await follow(slashed))["executed"]
+        assert (own["operator"], own["share of stake"], other["share of stake"]) == (victim, "25%", "50%")
+        assert slashed["labels"]["transaction"] == own["transaction"]
+        assert (
+            f"{timelock} can slash all"
+            in (await follow(await receive("HourglassSlasherChanged")))["allocated stake"]
+        )
+        await receive("HourglassOperatorAccused", "resolved")
+        await receive("HourglassSlasherPending", "resolved")
+
+        await launch.source.request("anvil_mine", 26)
+        await drill.evidence("slashes", str(drill.key), "--check", code=5)
+        paid = await drill.evidence("slashes", str(drill.key), "--execute", "--check", key="deployer", code=1)
+        assert (paid["payouts"], paid["rejected"]) == ([], [])
+
+        await launch.source._process.stop()
+        await receive("HourglassSlashingUnknown")
+        assert [status for status, _ in pager.told("HourglassOperatorSlashed")] == ["firing"]
+        assert "Exit code 3" in await cron_mail(GUIDE, tmp_path, AVS=str(drill.key.avs))
+
+
+class Watcher:
+    """The watch of operator 2, which reads only on request."""
+
+    def __init__(self, drill: Drill) -> None:
+        operator = drill.launch.account("operator-2").address
+        self.rpc = Mock(spec=["request", "url"], request=AsyncMock(wraps=drill.chain.rpc.request))
+        self.chain, self.notices = replace(drill.chain, rpc=self.rpc), SlashingNotices(str(operator))
+        self.watch = SetWatch(manager_of(drill), drill.key, operator, self.notices)
+
+    def shown(self, metric: Metric = ACCUSED, label: str = "slash") -> list[str]:
+        (family,) = (each for each in self.notices.metric_families() if each.name == metric.name)
+        return [sample.labels[label] for sample in family.samples]
+
+    async def read(self) -> list[str]:
+        self.rpc.request.reset_mock()
+        await self.watch.read(self.chain)
+        return self.shown()
+
+
+async def test_accusations_survive_floods_reorgs_restarts_and_failed_reads(drill: Drill) -> None:
+    watcher, anvil = Watcher(drill), drill.launch.source
+    await watcher.read()
+    assert not any(family.samples for family in watcher.notices.metric_families())
+    for number in range(MAX_NOTICES + 1):
+        await accuse(drill, "operator-1", number)
+    assert await watcher.read() == []
+    # On a slow machine, the check for lag adds a request for the client's version.
+    assert sum(call.args[0].startswith("eth_") for call in watcher.rpc.request.call_args_list) == 6
+
+    await drill.submit_double_signature("operator-2")
+    (proven,) = await watcher.read()
+    snapshot = await anvil.request("evm_snapshot")
+    veto = "veto", bytes.fromhex(proven[2:])
+    await drill.launch.send(drill.launch.account("guardian"), SLASHER, drill.contracts["slasher"], *veto)
+    orphaned = await accuse(drill, "operator-2", 100)
+    assert await watcher.read() == [orphaned]
+    await anvil.request("evm_revert", snapshot)
+    ruled = await accuse(drill, "operator-2", 101)
+    assert await watcher.read() == await Watcher(drill).read() == [proven, ruled]
+
+    await drill.call_as_timelock(MANAGER, manager_of(drill), "updateSlasher", drill.key, RECIPIENT)
+    logs_matching, topic = watcher.chain.logs_matching, load_contract(SLASHER).event_topic("SlashProposed")
+
+    async def with_false_proposal(emitter: Address, *query: Any) -> Any:
+        false = ChainLog(
+            query[-1], emitter, (topic, bytes(32), bytes(32)), encode(("address", "uint32"), drill.key)
+        )
+        return (false,) if emitter == RECIPIENT else await logs_matching(emitter, *query)
+
+    for faulty in (AsyncMock(side_effect=ChainError(Reason.ENDPOINT_REFUSED)), with_false_proposal):
+        with patch.object(watcher.chain, "logs_matching", faulty), pytest.raises(ChainError):
+            await watcher.read()
+        assert (watcher.shown(), watcher.shown(SLASHER_PENDING, "slasher")) == (
+            [proven, ruled],
+            [str(RECIPIENT)],
+        )
+
+    # A pending slasher that burns all gas, or that has terms but unreadable slashes, blocks no listing.
+    for code in ("0xfe", "0x5b5f56"):
+        await anvil.request("anvil_setCode", str(RECIPIENT), code)
+        assert await Watcher(drill).read() == [proven, ruled]
+        assert ruled in str(await drill.evidence("slashes", str(drill.key), "--check", code=5))
+    with patch.object(Slasher, "slashes", AsyncMock(side_effect=[[], ChainError(Reason.CONTRACT_MISSING)])):
+        await drill.evidence("slashes", str(drill.key), "--check", code=5)
+
+    # The owner cancels the change, and the accusations expire.
+    await drill.call_as_timelock(
+        MANAGER, manager_of(drill), "updateSlasher", drill.key, drill.contracts["slasher"]
+    )
+    await anvil.request("anvil_mine", 76)
+    await drill.pass_time(15 * DAY_S)
+    assert (
+        await watcher.read()
+        == watcher.shown(SLASHER_PENDING, "slasher")
+        == watcher.shown(SLASHER_CHANGED, "slasher")
+        == []
+    )
