@@ -5,7 +5,7 @@ from agent.slashing.notices import MAX_NOTICES
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, ChainLog
-from hourglass.chain.slashing import SENTENCE_OF, SLASHER, Stage
+from hourglass.chain.slashing import SENTENCE_OF, SLASHER, Stage, view_slasher
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
@@ -35,18 +35,16 @@ class Accusations:
 
     async def refresh(self, chain: EvmChain, head: Block) -> None:
         """Update `deadlines` from the proposals found so far. Raises ChainError."""
-        abi, identifiers = load_contract(SLASHER), dict.fromkeys(self.proposals.events)
+        identifiers = dict.fromkeys(self.proposals.events)
         self._ended = {each: heads for each, heads in self._ended.items() if each in identifiers}
         settled = {each for each, (first, latest) in self._ended.items() if latest - first > REORG_BLOCKS}
         unsettled, deadlines = [each for each in identifiers if each not in settled], dict[bytes, int]()
         if not unsettled and self.veto_window_s is not None:
             self.deadlines = {}
             return
-        terms = await chain.view_or_none(abi, self._slasher, "termsOf", self._key)
+        terms = await view_slasher(chain, self._slasher, "termsOf", self._key)
         self.veto_window_s, lifetime_s = terms[2:4] if terms else (0, MAX_DEADLINE)
-        cools_until = await chain.view_or_none(
-            abi, self._slasher, "coolsUntil", self._key.key, self._operator
-        )
+        cools_until = await view_slasher(chain, self._slasher, "coolsUntil", self._key.key, self._operator)
         for identifier in unsettled:
             ((_, _, ready_at, offence_at, stage, _),) = await chain.view(
                 SENTENCE_OF, self._slasher, "sentenceOf", identifier

@@ -17,7 +17,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.chain.port import ChainLog
 from hourglass.chain.roles import ROLES
-from hourglass.chain.slashing import SENTENCE_OF, Stage
+from hourglass.chain.slashing import SENTENCE_OF, Stage, view_slasher
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, OperatorSetId
 
@@ -215,8 +215,7 @@ class Slasher:
         return await self.scope.history.logs_since(first, emitter, topics)
 
     async def _view(self, function: str, *arguments: Any) -> Any:
-        chain = self.scope.history.chain
-        return await chain.view_or_none(load_contract(SLASHER), self.address, function, *arguments)
+        return await view_slasher(self.scope.history.chain, self.address, function, *arguments)
 
 
 def _topic(log: ChainLog, index: int) -> Address:

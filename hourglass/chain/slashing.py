@@ -7,12 +7,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import zip_longest
+from typing import Any
 
 from hourglass.chain.block_time import BlockSpan, measure_block_time_s
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import declare_functions, load_contract
 from hourglass.chain.port import Block, ChainLog
 from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
 from hourglass.workflow.abi import decode_leniently
 from hourglass.workflow.identifiers import Address, OperatorSetId, TxHash
 
@@ -81,6 +84,19 @@ def completed_changes(updates: Sequence[SlasherUpdate], head: int) -> Iterator[S
             if update.effect_block > update.block and update.slasher != slasher:
                 yield update
             slasher = update.slasher
+
+
+async def view_slasher(chain: EvmChain, slasher: Address, function: str, *arguments: Any) -> Any:
+    """Call a view of a slasher, which may be any account. Return None if its code fails. Raises ChainError."""
+    abi = load_contract(SLASHER)
+    try:
+        return await chain.view_or_none(abi, slasher, function, *arguments)
+    except ChainError as error:
+        # Endpoints report a call that burns its gas like an error of their own. A nested call shows the difference.
+        call = slasher, abi.encode_call(function, *arguments)
+        if error.reason is Reason.ENDPOINT_REFUSED and await chain.call_views([call]) == [None]:
+            return None
+        raise
 
 
 async def read_slashers(

@@ -153,7 +153,9 @@ class Watcher:
 
     def __init__(self, drill: Drill) -> None:
         operator = drill.launch.account("operator-2").address
-        self.rpc = Mock(spec=["request", "url"], request=AsyncMock(wraps=drill.chain.rpc.request))
+        self.rpc = Mock(
+            spec=["request", "url"], url=drill.chain.rpc.url, request=AsyncMock(wraps=drill.chain.rpc.request)
+        )
         self.chain, self.notices = replace(drill.chain, rpc=self.rpc), SlashingNotices(str(operator))
         self.watch = SetWatch(manager_of(drill), drill.key, operator, self.notices)
 
