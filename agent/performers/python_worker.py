@@ -58,6 +58,7 @@ from hourglass.workflow.chain_reads import (
 )
 from hourglass.workflow.compiling import validate_dynamic_condition
 from hourglass.workflow.context import Context, EarlyStop, SpeculativeContext, TaskContext
+from hourglass.workflow.decimals import scale_items, scale_result
 from hourglass.workflow.field_reducers import reduce_remaining, require_lengths
 from hourglass.workflow.http import HttpRefusedError
 from hourglass.workflow.http_access import HttpSession
@@ -209,7 +210,12 @@ def encode_result(phase: Phase[Any], context: Context, value: Any, stop: bool) -
     """Check and encode what a handler returned, or passed to EarlyStop if `stop` is True. Raises HandlerError."""
     if not PLANS[phase.phase_type].observes:
         _reraise_failed_chain_read(context)
-    encoded = _encode_keyed(value) if phase.value_type is KEYED else phase.value_type.encode(value)
+    if phase.value_type is KEYED:
+        encoded = _encode_keyed(value, phase.decimals)
+    else:
+        encoded = phase.value_type.encode(
+            value if phase.decimals is None else scale_result(value, phase.decimals)
+        )
     if PLANS[phase.phase_type].observes:
         _require_reducible(phase, encoded)
     if PLANS[phase.phase_type].ticks:
@@ -221,21 +227,23 @@ def encode_result(phase: Phase[Any], context: Context, value: Any, stop: bool) -
     return encoded
 
 
-def _encode_keyed(values: object) -> bytes:
+def _encode_keyed(values: Any, decimals: int | None) -> bytes:
     """Encode a keyed stream's values. An invalid item is left out and reported, unless no valid item remains."""
+    scaled, problems = (values, []) if decimals is None else scale_items(values, decimals)
     try:
-        return KEYED.encode(values)
+        encoded = KEYED.encode(scaled)
     except HandlerError as error:
-        if error.reason is not Reason.HANDLER_WRONG_TYPE or not isinstance(values, dict):
+        if error.reason is not Reason.HANDLER_WRONG_TYPE or not isinstance(scaled, dict):
             raise
-        kept, problems = drop_invalid_items(values)
+        kept, invalid = drop_invalid_items(scaled)
         if not kept:
             raise
+        encoded, problems = KEYED.encode(kept), problems + invalid
     if problems:
         DROPPED_KEYS.set(
             f"Left out {len(problems)} of {len(values)} keys: {' '.join(problems[:MAX_REPORTED_KEYS])}"
         )
-    return KEYED.encode(kept)
+    return encoded
 
 
 def _require_reducible(phase: Phase[Any], encoded: bytes) -> None:

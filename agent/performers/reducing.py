@@ -13,6 +13,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi
 from hourglass.workflow.chain_reads import SeenEvent
+from hourglass.workflow.decimals import without_decimals
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.field_reducers import reduce_remaining
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight
@@ -121,4 +122,4 @@ def _reducer_name(phase: PhaseDefinition) -> str:
         raise HandlerError(
             Reason.REDUCER_UNKNOWN, f"The metadata of phase {phase.name!r} does not name a reducer."[:200]
         ) from error
-    return split_tolerance(str(name).removeprefix(LARGE_PREFIX))[1]
+    return without_decimals(split_tolerance(str(name).removeprefix(LARGE_PREFIX))[1])

@@ -4,6 +4,7 @@ The workflow definition is unchanged, so the agent still serves the workflow. Th
 source, a bug or a Byzantine operator. The honest operators reach a quorum without the faulty operator.
 """
 
+from decimal import Decimal
 from typing import Any
 
 from hourglass.workflow.authored_phase import Handler, Phase
@@ -33,7 +34,7 @@ def _corrupt(value: Any) -> Any:
     match value:
         case bool():
             return not value
-        case int():
+        case int() | Decimal():
             return 2 * value + 1
         case str():
             return f"{value}?"

@@ -49,6 +49,10 @@ def parse_max_backoff(given: Duration | None, where: str) -> int:
 def check_alarm_stream(phase: Phase[Any], reducer: Reducer[Any]) -> None:
     """Raise DefinitionError if the phase's options do not suit a stream with `until`."""
     where, settings = f"phase {phase.name!r}", phase.settings
+    if phase.decimals is not None:
+        raise DefinitionError(
+            f"{where}: a stream with `until` updates no feed: remove `decimals`, and return an int."
+        )
     if phase.value_type is KEYED or empty_encoding(phase.value_type) is None:
         raise DefinitionError(
             f"{where}: `until` waits for a value that is not empty, but {phase.value_type.name} has no empty value: "

@@ -7,6 +7,7 @@ from typing import Any
 from hourglass.errors import DefinitionError
 from hourglass.workflow.abi import WORD
 from hourglass.workflow.authored_phase import FixedCondition, Phase
+from hourglass.workflow.decimals import RAW_PREFIX, decimals_marker, decimals_of
 from hourglass.workflow.definition import (
     NO_FALLBACK,
     FailurePolicy,
@@ -50,6 +51,11 @@ def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) ->
             )
         if isinstance(phase.when, FixedCondition):
             validate_dynamic_condition(phase.when.condition, phase, definition)
+        if (read := decimals_of(compiled_phase)) != phase.decimals:
+            raise DefinitionError(
+                f"phase {phase.name!r}: feeds would read {decimals_marker(read)!r} in its reducer's name or its "
+                "metadata as its decimals: remove that text."
+            )
         _check_tick_value_size(phase, compiled_phase)
         _check_fallback_type(phase, compiled_phase, phases)
     return definition
@@ -68,6 +74,9 @@ def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefi
         raise DefinitionError(
             f"phase {phase.name!r}: it needs at least one attempt, not {settings.attempts}."
         )
+    metadata = phase.metadata
+    if phase.decimals is not None and not PLANS[phase.phase_type].observes:
+        metadata = RAW_PREFIX + decimals_marker(phase.decimals).encode() + metadata
     return PhaseDefinition(
         name=phase.name,
         phase_type=phase.phase_type,
@@ -77,7 +86,7 @@ def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefi
         ),
         trigger_condition=phase.trigger_condition,
         operator_set_id=settings.operator_set,
-        metadata=phase.metadata,
+        metadata=metadata,
         required_stake=settings.required_stake,
         consensus_threshold=settings.threshold,
         options=PhaseOptions(
@@ -212,4 +221,9 @@ def _check_fallback_type(phase: Phase[Any], compiled: PhaseDefinition, phases: S
         raise DefinitionError(
             f"phase {phase.name!r}: its fallback {fallback.name!r} has a result of another type; both "
             "must have the same type."
+        )
+    if fallback.decimals != phase.decimals:
+        raise DefinitionError(
+            f"phase {phase.name!r}: it has `decimals={phase.decimals}`, and its fallback {fallback.name!r} has "
+            f"{fallback.decimals}; both must have the same."
         )

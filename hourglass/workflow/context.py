@@ -2,10 +2,12 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from decimal import Decimal
 from typing import Any, Generic, TypeVar
 
 from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, SeenEvent
+from hourglass.workflow.decimals import unscale
 from hourglass.workflow.http_access import HttpAccess, HttpSession
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.starting_event import (
@@ -54,6 +56,26 @@ class PhaseReference(Generic[T]):
     """The codec of the on-chain result. For a CONTINUOUS phase, the result is a `Series` or a `Latest`."""
     workflow: str = ""
     """The name of the workflow that contains the phase."""
+    decimals: int | None = None
+    """The number of decimals in the phase's values, or None if it states none."""
+
+    def to_decimal(self, value: int) -> Decimal:
+        """Convert one of the phase's certified integers to the unit that its handler returns.
+
+        Args:
+            value: The integer, as from `ctx.result` or `Client.stream`.
+
+        Returns:
+            The exact value, such as `Decimal("4998.12")` for 499812 with `decimals=2`.
+
+        Raises:
+            ValueError: The phase states no `decimals`, or the value is not an int.
+        """
+        if self.decimals is None:
+            raise ValueError(f"phase {self.name!r} states no `decimals`")
+        if type(value) is not int:
+            raise ValueError(f"expected a certified int of phase {self.name!r}, not {type(value).__name__}")
+        return unscale(value, self.decimals)
 
 
 @dataclass(frozen=True, slots=True)

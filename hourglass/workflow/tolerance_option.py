@@ -37,6 +37,11 @@ def compile_tolerance(
         raise DefinitionError(f"{where}: a reducer's name can't begin with {TOLERANCE_PREFIX!r}.")
     if option is None:
         return None
+    if phase.decimals is not None and (distance := split_distance(option)):
+        option = (
+            f"{distance[0] / 100:g}%",
+            scale_distance(distance[1], phase.decimals, f"{where}: `tolerance`"),
+        )
     if not phase.settings.threshold:
         raise DefinitionError(
             f'{where}: with the threshold "none", one operator certifies any value despite the `tolerance`: set a '
