@@ -37,10 +37,10 @@ def compile_tolerance(
         raise DefinitionError(f"{where}: a reducer's name can't begin with {TOLERANCE_PREFIX!r}.")
     if option is None:
         return None
-    if phase.decimals is not None and (distance := split_distance(option)):
+    if phase.decimals is not None and (parts := split_distance(option)):
         option = (
-            f"{distance[0] / 100:g}%",
-            scale_distance(distance[1], phase.decimals, f"{where}: `tolerance`"),
+            f"{parts[0] / 100:g}%",
+            scale_distance(parts[1], phase.decimals, f"{where}: `tolerance`"),
         )
     if not phase.settings.threshold:
         raise DefinitionError(
