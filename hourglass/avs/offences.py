@@ -30,6 +30,8 @@ class Kind(StrEnum):
     SERIES = "series"
     STREAM_TICK = "stream tick"
     KEYED_TICK = "keyed tick"
+    UNREGISTERED_TICK = "unregistered tick"
+    """A tick whose signed definition was never registered, or has no such stream."""
     STREAM_RESULT = "stream result"
     ALARM = "alarm"
     UNCERTIFIED_ALARM = "uncertified alarm"
@@ -75,6 +77,8 @@ def rule_of(kind: Kind) -> Rule:
             )
         case Kind.UNCERTIFIED_ALARM:
             rule = Rule("a quorum certified the tick that it contains", Liable.SIGNERS)
+        case Kind.UNREGISTERED_TICK:
+            rule = Rule("a registered definition has this stream", Liable.SIGNERS)
         case Kind.REPORT:
             rule = Rule(
                 "the source chain has this result, with these start times and definition", Liable.SIGNERS

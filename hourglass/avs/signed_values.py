@@ -9,14 +9,16 @@ from dataclasses import dataclass, replace
 from secrets import token_bytes
 from typing import Any
 
-from hourglass.avs.offences import Kind, Liable, find_excuse, kind_of_result, kinds_of, rule_of
+from hourglass.avs.offences import Kind, Liable, find_excuse, kind_of_result, rule_of
+from hourglass.avs.tick_liability import choose_terms, read_versions
 from hourglass.bls.signatures import COEFFICIENT_BYTES, default_backend
 from hourglass.certificate import digests
 from hourglass.certificate.certification import AnyTable, signers_of
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot, Slot, report_slot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.certificate.stream_proofs import StreamProof, StreamSource
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick, find_ticks
 from hourglass.certificate.ticks import (
     TickScope,
     decode_alarm_tick,
@@ -27,9 +29,15 @@ from hourglass.certificate.ticks import (
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import SELECTOR_BYTES, declare_functions
 from hourglass.chain.port import PhaseView
-from hourglass.chain.submitted_certificate import decode_verified_certificate
+from hourglass.chain.submitted_certificate import (
+    FIELDS_OFFSET,
+    MAX_TIMESTAMP,
+    decode_verified_certificate,
+    find_certificates,
+)
 from hourglass.common.keccak import keccak
 from hourglass.errors import HourglassError
+from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, FeedValue, values_in
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
@@ -67,9 +75,6 @@ REPORT_ABI = (
     "(bytes32,uint64,bytes32,address,bytes,uint32,address,uint64,uint32,uint64,bytes,bytes))"
 )
 """Reads the workflow's name as bytes. Contracts accept invalid UTF-8, with which forgers could hide a report."""
-FIELDS_OFFSET = WORD_BYTES.to_bytes(WORD_BYTES)
-"""The first word of a certificate's standard encoding."""
-MAX_TIMESTAMP = 2**32 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +96,10 @@ class Claim:
     """True for a report that repeats what the source chain has."""
     time: ChainTime | None = None
     """The time at which a tick claims that its value held."""
+    definition_hash: bytes = b""
+    """The definition hash that a tick signs, if any."""
+    feed_values: frozenset[FeedValue] = frozenset()
+    """The values that a feed could take from a tick's proofs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +164,18 @@ class Findings:
     failures: list[Exception]
     """The errors of the calls that could not be checked. Each such call may hold another value."""
 
+    def narrow(self, price: int | None, emitted: set[FeedValue]) -> "Findings":
+        """Keep the ticks that prove a value with this price among `emitted`. None and an empty set match anything."""
+        if price is None and not emitted:
+            return self
+        kept = {}
+        for message_hash, signed in self.values.items():
+            values = signed.claim.feed_values & emitted if emitted else signed.claim.feed_values
+            if values := frozenset(value for value in values if price in (None, value.price)):
+                kept[message_hash] = replace(signed, claim=replace(signed.claim, feed_values=values))
+        # A decoy that cannot be checked must not block a value that was asked for.
+        return Findings(kept, [] if kept else self.failures)
+
 
 @dataclass(frozen=True, slots=True)
 class CertificateSearch:
@@ -167,18 +188,26 @@ class CertificateSearch:
     payload: bytes
     accepted_quorum: Callable[[int], Awaitable[tuple[OperatorSetId, BasisPoints]]]
     """Returns the operator set and the threshold that a destination chain requires of reports."""
+    feed: FeedIdentity | None = None
+    """A feed that identifies a tick's stream, in place of `stream` and `payload`."""
 
-    async def find(self, data: bytes) -> Findings:
-        """Return every validly signed value in a stream proof, or in calldata that may wrap the submitting calls."""
+    async def find(self, *calls: bytes) -> Findings:
+        """Return every validly signed value in stream proofs, or in calldata that may wrap the submitting calls."""
         found: dict[tuple[MessageHash, ReferenceTimestamp], SignedValue] = {}
         claimed: dict[MessageHash, Claim] = {}
         failures: list[Exception] = []
-        for claims in self._candidates(data):
+        data = b"".join(calls)
+        for claims in await self._candidates(calls):
             with _recording(failures):
                 async for claim in claims:
-                    claimed[claim.message_hash] = claim
+                    values = claim.feed_values | claimed.get(claim.message_hash, claim).feed_values
+                    claimed[claim.message_hash] = replace(claim, feed_values=values)
+        if self.stream is None and self.feed is None and _has_proof(calls[0]):
+            failures.append(
+                invalid_config_error("A tick's proof does not name its workflow: pass --workflow or --feed.")
+            )
         for claim in claimed.values():
-            for timestamp, certificate in _find_certificates(data, claim.message_hash):
+            for timestamp, certificate in find_certificates(data, claim.message_hash):
                 with _recording(failures):
                     if signed := await self._verify(claim, timestamp, certificate):
                         key = signed.claim.message_hash, signed.table.reference_timestamp
@@ -197,21 +226,39 @@ class CertificateSearch:
             return SignedValue(claim, table, tuple(signers)).with_liable_signers()
         return None
 
-    def _candidates(self, data: bytes) -> Iterator[AsyncIterator[Claim]]:
-        """Yield the claims of each part of the data that looks like a submission."""
-        proofs = [data]
-        for function, arguments in _find_submissions(data):
-            if function == "submitPhaseResult":
-                yield self._result_claims(*arguments[:-1])
-            elif function.startswith("deliver"):
-                yield self._report_claims(*arguments[-2:])
-            else:
-                proofs += arguments[0] if function.startswith("updatePriceFeeds") else arguments[-1:]
-        for encoded in proofs:
-            for proof in StreamProof.decode_leniently(encoded):
-                # Tick 0 is a phase's result, which a handler can shape like a stream's value.
-                if proof.tick:
-                    yield self._tick_claims(proof)
+    async def _candidates(self, calls: tuple[bytes, ...]) -> list[AsyncIterator[Claim]]:
+        """Return the claims of each part of the data that looks like a submission."""
+        sources, versions = await self._read_streams()
+        candidates = [
+            self._tick_claims(tick, versions) for data in calls for tick in find_ticks(data, sources)
+        ]
+        for data in calls if self.feed is None else ():
+            for function, arguments in _find_submissions(data):
+                if function == "submitPhaseResult":
+                    candidates.append(self._result_claims(*arguments[:-1]))
+                elif function.startswith("deliver"):
+                    candidates.append(self._report_claims(*arguments[-2:]))
+        return candidates
+
+    async def _read_streams(self) -> tuple[set[FeedSource], list[RegisteredWorkflow]]:
+        """Return the streams that a tick may belong to, and the versions of their workflow."""
+        chain, stream = self.chain, self.stream
+        if self.feed is not None:
+            return {self.feed.source}, await read_versions(chain, self.feed.source)
+        if stream is None:
+            return set(), []
+        name = chain.chain_id, chain.state_machine, stream.creator, keccak(stream.definition.name.encode())
+
+        def source_of(workflow: RegisteredWorkflow, index: PhaseIndex) -> FeedSource:
+            return FeedSource(*name, index, keccak(self.payload), workflow.operator_set(index))
+
+        versions = [*await read_versions(chain, source_of(stream, PhaseIndex(0))), stream]
+        return {
+            source_of(workflow, PhaseIndex(number))
+            for workflow in versions
+            for number, phase in enumerate(workflow.definition.phases)
+            if phase.is_stream
+        }, versions
 
     async def _result_claims(
         self, execution: ExecutionId, index: PhaseIndex, round: Round, result: bytes
@@ -239,37 +286,27 @@ class CertificateSearch:
                 (slot.observation_slot, view.inputs_hash),
             )
 
-    async def _tick_claims(self, proof: StreamProof) -> AsyncIterator[Claim]:
-        if self.stream is None:
-            raise invalid_config_error("A tick's proof does not name its workflow: pass --workflow.")
-        origin = (
-            self.chain.chain_id,
-            self.chain.state_machine,
-            self.stream.creator,
-            self.stream.definition.name,
+    async def _tick_claims(
+        self, tick: SubmittedTick, versions: list[RegisteredWorkflow]
+    ) -> AsyncIterator[Claim]:
+        source, signed = tick.source, tick.proof.signed
+        named = await self.chain.workflow(source.workflow_id(tick.proof.version))
+        terms = choose_terms(
+            tick, [*versions, named] if named else versions, self.feed.threshold if self.feed else None
         )
-        named = await self.chain.workflow(digests.workflow_id(*origin, proof.version))
-        # A feed also accepts a version that lacks the stream, or that runs it on another operator set.
-        streams = {
-            (PhaseIndex(number), workflow.operator_set(PhaseIndex(number))): phase
-            for workflow in (self.stream, named or self.stream)
-            for number, phase in enumerate(workflow.definition.phases)
-            if phase.is_stream
-        }
-        for (index, key), phase in streams.items():
-            source, (kind, _) = StreamSource(*origin, index, self.payload, key), kinds_of(phase)
-            assert kind is not None, "a stream has ticks"
-            yield Claim(
-                kind,
-                proof.compute_execution_id(source),
-                index,
-                proof.signed.value,
-                key,
-                phase.consensus_threshold,
-                proof.message_hash(source),
-                phase,
-                time=proof.signed.time,
-            )
+        yield Claim(
+            terms.kind,
+            tick.execution_id,
+            source.phase_index,
+            signed.value,
+            source.operator_set,
+            terms.threshold,
+            tick.message_hash,
+            terms.phase,
+            time=signed.time,
+            definition_hash=signed.definition_hash,
+            feed_values=frozenset(values_in(tick.proof)),
+        )
 
     async def _report_claims(self, encoded: bytes, certificate: bytes) -> AsyncIterator[Claim]:
         try:
@@ -345,17 +382,10 @@ def _recording(failures: list[Exception]) -> Iterator[None]:
         failures.append(error)
 
 
-def _find_certificates(data: bytes, message_hash: MessageHash) -> Iterator[tuple[ReferenceTimestamp, bytes]]:
-    """Yield everything in the data that starts like a certificate of this message, with its table's timestamp.
-
-    A certificate's own offset is no guide. Feeds and deliveries ignore it, and the state machine follows it to any
-    place in the calldata.
-    """
-    start = WORD_BYTES - 1
-    while (start := data.find(message_hash, start + 1)) >= 0:
-        fields = data[start - WORD_BYTES :]
-        if (timestamp := int.from_bytes(fields[:WORD_BYTES])) <= MAX_TIMESTAMP:
-            yield ReferenceTimestamp(timestamp), FIELDS_OFFSET + fields
+def _has_proof(data: bytes) -> bool:
+    """Return True if the data looks like a stream proof, or like a feed's update."""
+    is_update = any(function.startswith("update") for function, _ in _find_submissions(data))
+    return is_update or any(proof.tick for proof in StreamProof.decode_leniently(data))
 
 
 def _find_submissions(data: bytes) -> Iterator[tuple[str, tuple[Any, ...]]]:

@@ -120,7 +120,8 @@ def _encode_words(*words: Word) -> bytes:
     )
 
 
-def _hash_words(*words: Word) -> bytes:
+def hash_words(*words: Word) -> bytes:
+    """Return the hash of the ABI encoding of static values."""
     return bytes(keccak(_encode_words(*words)))
 
 
@@ -139,11 +140,11 @@ def inputs_hash(
     """
     pairs = tuple(results)
     inputs = InputsHash(
-        _hash_words(
+        hash_words(
             PHASE_INPUTS,
             keccak(payload),
-            _hash_words(*(index for index, _ in pairs)),
-            _hash_words(*(NO_RESULT if result is None else keccak(result) for _, result in pairs)),
+            hash_words(*(index for index, _ in pairs)),
+            hash_words(*(NO_RESULT if result is None else keccak(result) for _, result in pairs)),
         )
     )
     return inputs if trigger_data is None else triggered_inputs_hash(inputs, trigger_data)
@@ -151,7 +152,7 @@ def inputs_hash(
 
 def triggered_inputs_hash(inputs: InputsHash, trigger_data: bytes) -> InputsHash:
     """Extend a phase's inputs hash with the data that a trigger source supplied."""
-    return InputsHash(_hash_words(PHASE_TRIGGER, inputs, keccak(trigger_data)))
+    return InputsHash(hash_words(PHASE_TRIGGER, inputs, keccak(trigger_data)))
 
 
 def phase_message_hash(
@@ -159,7 +160,7 @@ def phase_message_hash(
 ) -> MessageHash:
     """Compute `WorkflowStateMachine.getMessageHash`, which binds chain, contract and attempt to prevent replays."""
     return MessageHash(
-        _hash_words(
+        hash_words(
             PHASE_RESULT,
             slot.chain_id,
             slot.state_machine,
@@ -188,31 +189,29 @@ def report_id(operator_set: OperatorSetId, report: Sequence[Any]) -> bytes:
     """
     destination, consumer, is_own_start, certified = report
     execution, *_, phase_index, _started_at, _payload, _result = certified
-    return _hash_words(operator_set.key, destination, execution, phase_index, *consumer, is_own_start)
+    return hash_words(operator_set.key, destination, execution, phase_index, *consumer, is_own_start)
 
 
 def expiring_report_id(base_id: bytes, expires_at: int) -> bytes:
     """Compute `ReportDigests.expiringId`, the ID of a report with an expiry. `base_id` comes from `report_id`."""
-    return _hash_words(base_id, expires_at)
+    return hash_words(base_id, expires_at)
 
 
 def report_id_with_definition(expiring_id: bytes, definition_hash: bytes) -> bytes:
     """Compute `ReportDigests.idWithDefinition`, the ID of an expiring report that carries a definition hash."""
-    return _hash_words(expiring_id, definition_hash)
+    return hash_words(expiring_id, definition_hash)
 
 
 def report_message_hash(slot: Slot, report: bytes) -> MessageHash:
     """Compute `ReportDigests.messageHash`, which binds the `Reports` contract, the report ID and the operator table."""
     return MessageHash(
-        _hash_words(
-            REPORT, slot.chain_id, slot.state_machine, slot.execution_id, slot.attempt, keccak(report)
-        )
+        hash_words(REPORT, slot.chain_id, slot.state_machine, slot.execution_id, slot.attempt, keccak(report))
     )
 
 
 def certificate_digest(reference_timestamp: ReferenceTimestamp, message_hash: MessageHash) -> Digest:
     """Compute `BN254CertificateVerifier.calculateCertificateDigest`, the digest that operators' BLS keys sign."""
-    return Digest(_hash_words(BN254_CERTIFICATE, reference_timestamp, message_hash))
+    return Digest(hash_words(BN254_CERTIFICATE, reference_timestamp, message_hash))
 
 
 def message_hash(slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, result: bytes) -> MessageHash:
@@ -236,7 +235,7 @@ def ecdsa_domain_separator(verifier: Address, version: bytes = EIGENLAYER_DOMAIN
     WARNING: the separator omits the chain ID. To prevent replays on other chains, the message hash must include the
     chain ID.
     """
-    return _hash_words(ECDSA_DOMAIN, keccak(EIGENLAYER_DOMAIN_NAME), keccak(version), verifier)
+    return hash_words(ECDSA_DOMAIN, keccak(EIGENLAYER_DOMAIN_NAME), keccak(version), verifier)
 
 
 def ecdsa_certificate_digest(
@@ -244,7 +243,7 @@ def ecdsa_certificate_digest(
 ) -> Digest:
     """Compute `ECDSACertificateVerifier.calculateCertificateDigest`, the digest that ECDSA operator sets sign."""
     return _typed_data_digest(
-        domain_separator, _hash_words(ECDSA_CERTIFICATE, reference_timestamp, message_hash)
+        domain_separator, hash_words(ECDSA_CERTIFICATE, reference_timestamp, message_hash)
     )
 
 
@@ -253,7 +252,7 @@ def key_registration_digest(
 ) -> Digest:
     """Return the EIP-712 digest that a BLS key signs to prove its ownership to `KeyRegistrar`."""
     domain = _domain_separator(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
-    struct = _hash_words(
+    struct = hash_words(
         BN254_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, keccak(key_data)
     )
     return _typed_data_digest(domain, struct)
@@ -265,18 +264,18 @@ def ecdsa_key_registration_digest(
     """Return the EIP-712 digest that a secp256k1 key signs to prove its ownership to `KeyRegistrar`."""
     domain = _domain_separator(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
     return _typed_data_digest(
-        domain, _hash_words(ECDSA_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, key)
+        domain, hash_words(ECDSA_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, key)
     )
 
 
 def observation_key_digest(operator: Address, operator_set: OperatorSetId, key: Address) -> Digest:
     """Return the digest with which a BLS key authorizes a secp256k1 key to sign the operator's observations."""
-    return Digest(_hash_words(OBSERVATION_KEY, operator, operator_set.key, key))
+    return Digest(hash_words(OBSERVATION_KEY, operator, operator_set.key, key))
 
 
 def observation_seed_digest(operator: Address, operator_set: OperatorSetId) -> Digest:
     """Return the digest whose BLS signature seeds the observation key. That signature is a secret."""
-    return Digest(_hash_words(OBSERVATION_SEED, operator, operator_set.key))
+    return Digest(hash_words(OBSERVATION_SEED, operator, operator_set.key))
 
 
 # ── Digests signed by secp256k1 keys (EIP-712) ────────────────────────────────────────────────────────
@@ -286,7 +285,7 @@ def observation_digest(
     slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash, value: bytes
 ) -> Digest:
     """Return the EIP-712 digest of an observation. `hourglass.certificate.observations` lists who may sign it."""
-    struct = _hash_words(
+    struct = hash_words(
         OBSERVATION,
         operator_set.key,
         slot.execution_id,
@@ -311,14 +310,14 @@ def proposal_digest(
 
 def observations_hash(observations: Sequence[SignedObservation]) -> bytes:
     """Hash the operators and values of a proposal, in order."""
-    return _hash_words(*(_hash_words(each.operator, keccak(each.value)) for each in observations))
+    return hash_words(*(hash_words(each.operator, keccak(each.value)) for each in observations))
 
 
 def proposal_digest_of_hash(
     slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, observed: bytes
 ) -> Digest:
     """Return `proposal_digest`, given the `observations_hash`."""
-    struct = _hash_words(
+    struct = hash_words(
         PROPOSAL,
         operator_set.key,
         slot.execution_id,
@@ -343,7 +342,7 @@ def series_proposal_digest(
 
     `ticks` is the length of the series, and `certified` lists its certified ticks as (tick, round, value).
     """
-    struct = _hash_words(
+    struct = hash_words(
         SERIES_PROPOSAL,
         operator_set.key,
         slot.execution_id,
@@ -352,14 +351,14 @@ def series_proposal_digest(
         slot.round,
         inputs,
         ticks,
-        _hash_words(*(_hash_words(tick, round, keccak(value)) for tick, round, value in certified)),
+        hash_words(*(hash_words(tick, round, keccak(value)) for tick, round, value in certified)),
     )
     return _typed_data_digest(_workflow_domain_separator(slot), struct)
 
 
 def approval_digest(slot: ObservationSlot | Slot) -> Digest:
     """Compute `WorkflowStateMachine.getApprovalDigest`, which the approvers of a MULTI_SIG condition sign."""
-    struct = _hash_words(TRIGGER_APPROVAL, slot.execution_id, slot.phase_index, slot.attempt)
+    struct = hash_words(TRIGGER_APPROVAL, slot.execution_id, slot.phase_index, slot.attempt)
     return _typed_data_digest(_workflow_domain_separator(slot), struct)
 
 
@@ -397,7 +396,7 @@ def _workflow_domain_separator(slot: ObservationSlot | Slot) -> bytes:
 
 @lru_cache(MAX_DOMAINS)
 def _domain_separator(name: bytes, version: bytes, chain_id: ChainId, contract: Address) -> bytes:
-    return _hash_words(DOMAIN, keccak(name), keccak(version), chain_id, contract)
+    return hash_words(DOMAIN, keccak(name), keccak(version), chain_id, contract)
 
 
 def _typed_data_digest(domain: bytes, struct: bytes) -> Digest:
@@ -411,7 +410,7 @@ def workflow_id(
     chain_id: ChainId, state_machine: Address, creator: Address, name: str, version: int
 ) -> WorkflowId:
     """Compute a workflow's ID, matching `WorkflowStateMachine.computeWorkflowId`."""
-    return WorkflowId(_hash_words(chain_id, state_machine, creator, keccak(name.encode("utf-8")), version))
+    return WorkflowId(hash_words(chain_id, state_machine, creator, keccak(name.encode("utf-8")), version))
 
 
 def execution_id(
@@ -427,7 +426,7 @@ def execution_id(
     A reorg can give the same number to a different execution. The ID therefore also covers the initiator and the
     payload. Signatures for the two executions then have different IDs, and do not count as double-signing.
     """
-    return ExecutionId(_hash_words(chain_id, state_machine, workflow, number, initiator, keccak(payload)))
+    return ExecutionId(hash_words(chain_id, state_machine, workflow, number, initiator, keccak(payload)))
 
 
 def phase_definition_tuple(phase: PhaseDefinition) -> tuple[object, ...]:

@@ -106,6 +106,7 @@ class EvmChain:
         self.next_nonce, self.mined_nonce = submission.next_nonce, submission.mined_nonce
         self.fees, self.new_storage_slot_gas = submission.fees, submission.new_storage_slot_gas
         self.send, self.calldata_of = submission.send, submission.calldata_of
+        self.calls_of = submission.calls_of
 
     @classmethod
     @asynccontextmanager

@@ -4,6 +4,8 @@ No event contains the certificate, but calldata stays on chain. A submission may
 account or a batch, so the call is searched for within the data. A certificate is accepted only if it verifies.
 """
 
+from collections.abc import Iterator
+
 from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import (
     AnyCertificate,
@@ -14,9 +16,12 @@ from hourglass.certificate.certification import (
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.errors import RefusedError
 from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.identifiers import WORD_BYTES, MessageHash
+from hourglass.workflow.identifiers import WORD_BYTES, MessageHash, ReferenceTimestamp
 
 SUBMIT = "submitPhaseResult"
+FIELDS_OFFSET = WORD_BYTES.to_bytes(WORD_BYTES)
+"""The first word of a certificate's standard encoding."""
+MAX_TIMESTAMP = 2**32 - 1
 
 
 def extract_certificate(
@@ -42,6 +47,19 @@ def extract_certificate(
         return decode_verified_certificate(encoded, expected, table, backend)
     except ValueError:
         return None
+
+
+def find_certificates(data: bytes, message_hash: MessageHash) -> Iterator[tuple[ReferenceTimestamp, bytes]]:
+    """Yield everything in the data that starts like a certificate of this message, with its table's timestamp.
+
+    A certificate's own offset is no guide. Feeds and deliveries ignore it, and the state machine follows it to any
+    place in the calldata.
+    """
+    start = WORD_BYTES - 1
+    while (start := data.find(message_hash, start + 1)) >= 0:
+        fields = data[start - WORD_BYTES :]
+        if (timestamp := int.from_bytes(fields[:WORD_BYTES])) <= MAX_TIMESTAMP:
+            yield ReferenceTimestamp(timestamp), FIELDS_OFFSET + fields
 
 
 def decode_verified_certificate(

@@ -152,6 +152,26 @@ class TransactionSubmitter:
             else self.calls.decode(lambda transaction: parse_hex_bytes(transaction["input"]), found)
         )
 
+    async def calls_of(self, tx_hash: TxHash) -> list[tuple[Address, bytes]]:
+        """Return the target and data of each successful call in a transaction, or nothing if it cannot be traced."""
+        try:
+            return await self.calls.request_decoded(
+                _list_calls, "debug_traceTransaction", "0x" + tx_hash.hex(), {"tracer": "callTracer"}
+            )
+        except ChainError as error:
+            # Many endpoints offer no traces, and they refuse in many ways.
+            log.debug("a transaction cannot be traced", reason=error.reason.code, detail=error.detail)
+            return []
+
+
+def _list_calls(trace: dict[str, Any]) -> list[tuple[Address, bytes]]:
+    frames, calls = [trace], []
+    for frame in frames:
+        if "error" not in frame and "to" in frame:
+            calls.append((Address.parse(frame["to"]), parse_hex_bytes(frame["input"])))
+            frames += frame.get("calls") or ()
+    return calls
+
 
 def _base_fee(block: dict[str, Any]) -> int:
     return parse_hex_quantity(block.get("baseFeePerGas", "0x0"))

@@ -1,5 +1,6 @@
 """`hourglass evidence signers`: list a certificate's signers, and rule on a false result."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -7,21 +8,23 @@ import typer
 
 from hourglass.avs.exposure import Exposure
 from hourglass.avs.offences import rule_of
-from hourglass.avs.signed_values import CertificateSearch, Findings, SignedValue
+from hourglass.avs.signed_values import CertificateSearch, Claim, Findings, SignedValue
 from hourglass.avs.slasher import Slash
 from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.chain.tick_blocks import TickBlock
-from hourglass.cli.common.arguments import parse_payload, read_file
+from hourglass.cli.common.arguments import parse_address_argument, parse_payload, read_file
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.operators.slashed_set import SlashedSet, no_terms_error, slash_fields, slash_state
+from hourglass.common.amounts import format_units
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import DecodeError, HourglassError, RefusedError
+from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, decode_feed_value, read_identity
 from hourglass.reasons import Reason
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
@@ -48,6 +51,19 @@ async def signers(
     ],
     on_chain: Annotated[
         int | None, typer.Option("--chain", help="The transaction's chain. Default: the source chain.")
+    ] = None,
+    feed: Annotated[
+        str | None,
+        typer.Option(
+            metavar="ADDRESS",
+            help="For a tick: the feed that accepted it, in place of --workflow and --input.",
+        ),
+    ] = None,
+    value: Annotated[
+        int | None,
+        typer.Option(
+            help="For a tick: select the certificate by this value, as the integer that the feed stores."
+        ),
     ] = None,
     workflow: Annotated[str | None, typer.Option(help="For a tick: its workflow's name or ID.")] = None,
     creator: Annotated[str | None, typer.Option(help="The creator of the workflow with that name.")] = None,
@@ -93,9 +109,17 @@ async def signers(
     Exits with 1 if a pending ruling cites this certificate, but names an operator that did not sign it or a value
     for which nobody can be slashed.
     """
-    found = await _find_signed_values(context, submission, on_chain, workflow, creator, payload)
-    signed = _select(found, submission, message_hash)
-    source = await context.chain()
+    chain = source = await context.chain()
+    if on_chain is not None and on_chain != source.chain_id:
+        chain = (await context.connect_remote_deliveries(on_chain)).chain
+    if feed and (workflow or creator or payload):
+        raise invalid_config_error("--feed identifies the stream: omit --workflow, --creator and --input.")
+    address = parse_address_argument(feed) if feed else None
+    identity = await _read_feed(source, chain, address) if address else None
+    search = replace(await _build_search(context, workflow, creator, payload), feed=identity)
+    signed = _select(
+        await _search_submission(search, chain, submission, address, value), submission, message_hash
+    )
     if orphaned_block is not None:
         cited = await _read_cited_block(source, "--orphaned-block", orphaned_block)
         child = (
@@ -108,7 +132,9 @@ async def signers(
     slashed = await SlashedSet.open(context, claim.operator_set)
     citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
     if accuse:
-        place = f" in transaction {submission} on chain {on_chain or context.network.chain.chain_id}"
+        place = f" in transaction {submission} on chain {chain.chain_id}" + f" to feed {address}" * bool(
+            address
+        )
         await _accuse(slashed, signed, citation + place * _is_hash(submission), yes)
     slashes, now = await slashed.read()
     founded = [slash for slash in slashes if _supports(signed, slash, slashed.exposure)]
@@ -120,6 +146,7 @@ async def signers(
         "execution": "0x" + claim.execution_id.hex(),
         "phase": claim.phase_index,
         "value": "0x" + claim.value.hex(),
+        **_decoded_fields(claim, identity),
         **({} if claim.time is None else {"value time": format_timestamp(claim.time)}),
         **_block_fields(await find_tick_block(source, claim)),
         "message hash": "0x" + claim.message_hash.hex(),
@@ -160,14 +187,9 @@ def _supports(signed: SignedValue, slash: Slash, current: Exposure) -> bool:
     )
 
 
-async def _find_signed_values(
-    context: AccountContext,
-    submission: str,
-    on_chain: int | None,
-    workflow: str | None,
-    creator: str | None,
-    payload: str,
-) -> Findings:
+async def _build_search(
+    context: AccountContext, workflow: str | None, creator: str | None, payload: str
+) -> CertificateSearch:
     source, reports = await context.chain(), context.network.chain.reports
 
     async def accepted_quorum(chain_id: int) -> tuple[OperatorSetId, BasisPoints]:
@@ -179,10 +201,54 @@ async def _find_signed_values(
         return OperatorSetId(avs, number), threshold
 
     stream = await context.workflow(workflow, creator) if workflow else None
-    search = CertificateSearch(
+    return CertificateSearch(
         source, Address.parse(reports) if reports else None, stream, parse_payload(payload), accepted_quorum
     )
-    return await search.find(await _read_submission(context, submission, on_chain))
+
+
+async def _read_feed(source: EvmChain, chain: EvmChain, feed: Address) -> FeedIdentity:
+    identity = await read_identity(chain, feed)
+    if identity is None or identity.source[:2] != (source.chain_id, source.state_machine):
+        raise invalid_config_error(
+            f"{feed} on chain {chain.chain_id} is no stream feed of this network: check --feed and --chain."
+        )
+    return identity
+
+
+async def _search_submission(
+    search: CertificateSearch, chain: EvmChain, submission: str, feed: Address | None, price: int | None
+) -> Findings:
+    """Search a file or a transaction. Of a transaction's ticks, keep only those whose values the feed emitted."""
+    if not _is_hash(submission):
+        calldata = read_file(Path(submission), _decode_calldata, "hexadecimal calldata", MAX_CALLDATA_DIGITS)
+        return (await search.find(calldata)).narrow(price, set())
+    transaction = TxHash(bytes.fromhex(submission.removeprefix("0x")))
+    if (data := await chain.calldata_of(transaction)) is None:
+        raise invalid_config_error(f"Chain {chain.chain_id} has no transaction {submission}: check --chain.")
+    logs = await chain.transaction_logs(transaction) if feed else ()
+    emitted = {value for log in logs if log.emitter == feed and (value := decode_feed_value(log))}
+    # The calldata may hold only an honest decoy, while a contract builds the forged call.
+    traced = (call for to, call in await chain.isolated().calls_of(transaction) if feed in (None, to))
+    return (await search.find(*dict.fromkeys((data, *traced)))).narrow(price, emitted)
+
+
+def _decoded_fields(claim: Claim, feed: FeedIdentity | None) -> dict[str, Any]:
+    """Return the value as a number, or the proven keys' numbers, and the stream that the value belongs to."""
+    decimals = feed.decimals if feed else None
+    fields: dict[str, Any] = {}
+    if prices := sorted({(value.key, value.price) for value in claim.feed_values if value.key}):
+        fields["decoded value"] = ", ".join(
+            f"0x{key.hex()}: {format_units(price, decimals or 0)}" for key, price in prices
+        )
+    elif claim.feed_values or (len(claim.value) == WORD_BYTES and not claim.definition_hash):
+        fields["decoded value"] = format_units(int.from_bytes(claim.value, signed=True), decimals or 0)
+    if fields and decimals is not None:
+        fields["decimals"] = decimals
+    if claim.definition_hash:
+        fields["definition hash"] = "0x" + claim.definition_hash.hex()
+    if feed:
+        fields |= {"creator": str(feed.source.creator), "input hash": "0x" + feed.source.payload_hash.hex()}
+    return fields
 
 
 def _select(findings: Findings, submission: str, message_hash: str | None) -> SignedValue:
@@ -199,7 +265,8 @@ def _select(findings: Findings, submission: str, message_hash: str | None) -> Si
     if failures:
         detail += f" Another call in it could not be checked ({failures[0]})."
     hint = (
-        "For a tick, check --workflow and --input. A file may hold a single call from a trace, followed by the "
+        "For a tick, check --feed, or --workflow and --input. If a contract built the call, use an endpoint with "
+        "`debug_traceTransaction`. A file may also hold a single call from a trace, followed by the "
         "`verifyCertificate` call that it made."
     )
     if found:
@@ -231,20 +298,6 @@ async def _read_cited_block(chain: EvmChain, option: str, text: str) -> Block:
 def _is_hash(text: str) -> bool:
     raw = try_decode_hex(text)
     return raw is not None and len(raw) == WORD_BYTES
-
-
-async def _read_submission(context: AccountContext, submission: str, on_chain: int | None) -> bytes:
-    if not _is_hash(submission):
-        return read_file(Path(submission), _decode_calldata, "hexadecimal calldata", MAX_CALLDATA_DIGITS)
-    chain = (
-        await context.chain()
-        if on_chain is None
-        else (await context.connect_remote_deliveries(on_chain)).chain
-    )
-    data = await chain.calldata_of(TxHash(bytes.fromhex(submission.removeprefix("0x"))))
-    if data is None:
-        raise invalid_config_error(f"Chain {chain.chain_id} has no transaction {submission}: check --chain.")
-    return data
 
 
 def _decode_calldata(text: bytes) -> bytes:

@@ -77,6 +77,7 @@ PHASES = [
 ]
 OTHER_KINDS = {
     Kind.UNCERTIFIED_ALARM: True,
+    Kind.UNREGISTERED_TICK: True,
     Kind.IDLE_RESULT: False,
     Kind.REPORT: True,
     Kind.TASK_RESULT: False,
