@@ -176,6 +176,7 @@ nav:
           - reference/safe-batches.md
           - reference/bus.md
           - reference/aggregator.md
+          - reference/feed-audit.md
           - Reason codes: reasons.md
           - reference/metrics.md
           - reference/participation.md

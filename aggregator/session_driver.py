@@ -231,10 +231,20 @@ class SessionDriver:
         if not isinstance(event, ResponseEvent) or self._has_inbox_capacity(event):
             self._inbox.append(event)
             self._wake_runner()
-            if isinstance(event, AttestationReceived) and event.message.slot.tick and self.edges.streams:
-                terms = self.session.terms
-                if terms.phase.is_stream:
-                    self.edges.streams.attested.emit(terms, event.message)
+            if isinstance(event, ResponseEvent) and event.message.slot.tick:
+                self._announce_tick_response(event)
+
+    def _announce_tick_response(self, event: ResponseEvent) -> None:
+        streams, terms, tick = self.edges.streams, self.session.terms, event.message.slot.tick
+        if streams is None or not terms.phase.is_stream:
+            return
+        if isinstance(event, AttestationReceived):
+            streams.attested.emit(terms, event.message)
+        elif isinstance(event, ObservationReceived):
+            # An observation may arrive just before its tick opens.
+            is_open = tick in self.session.collections or tick - 1 in self.session.collections
+            if is_open and event.message.operator in terms.table.members:
+                streams.observed.emit(terms, tick)
 
     def advance_chain_time(self, chain_time: ChainTime) -> None:
         """Pass a new chain time to the session, queuing an event only if the session must act on it."""

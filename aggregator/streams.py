@@ -22,7 +22,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import UpdateRule
-from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex, Tick, WorkflowId
 from hourglass.workflow.keyed.keys import parse_chosen_keys
 from hourglass.workflow.keyed.tree import KeyedTree, values_to_json
 from hourglass.workflow.series import decode_continuous_metadata
@@ -142,10 +142,14 @@ class Streams:
     """A signal that is emitted for each newly certified stream value. Of overlapping executions, it prefers the one
     whose table the most chains accept.
     """
+    observed: Signal[[AttemptContext, Tick]] = field(default_factory=Signal)
+    """A signal that is emitted for each unverified observation that a member sends for a stream's open tick."""
     attested: Signal[[AttemptContext, Attestation]] = field(default_factory=Signal)
     """A signal that is emitted for each unverified attestation of a stream's tick, also after its certificate."""
     decided: Signal[[AttemptContext, Decision]] = field(default_factory=Signal)
     """A signal that is emitted for each certified tick of any stream, even if its value is not published."""
+    revealed: Signal[[AttemptContext, Decision, KeyedTree | None]] = field(default_factory=Signal)
+    """A signal like `decided` that also carries the values of a keyed tick."""
     is_renewal_account: Callable[[Address, Address], Awaitable[bool]] | None = None
     """A function that takes a creator and an initiator, and returns True if the initiator replaces its streams."""
     _views: dict[ChainId, _ChainView] = field(default_factory=dict)
@@ -160,6 +164,7 @@ class Streams:
     async def publish(self, terms: AttemptContext, decision: Decision, tree: KeyedTree | None = None) -> None:
         """Build the proof for a certified value and publish it. The value is skipped if a required chain read fails."""
         self.decided.emit(terms, decision)
+        self.revealed.emit(terms, decision, tree)
         if self.get_execution_number is None or terms.phase.dependencies:
             return
         try:

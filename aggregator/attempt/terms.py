@@ -69,6 +69,8 @@ class AttemptContext:
     """Set for a stream with `until` whose previous execution ended at an alarm."""
     creator: Address = ZERO_ADDRESS
     """The workflow's creator. Tasks and speculative attempts have no ticks, and leave it unset."""
+    workflow_name: str = ""
+    """The workflow's name, which is set together with `creator`."""
 
     @property
     def is_speculative(self) -> bool:

@@ -225,6 +225,7 @@ class PhaseSource:
         return AttemptContext(
             is_declined=is_declined,
             creator=workflow.creator,
+            workflow_name=workflow.definition.name,
             me=self.turns.me,
             slot=work.slot,
             started=started,

@@ -326,6 +326,41 @@ tests:
               description: "Reads revert until the bounds allow the price. `hourglass status EXECUTION` names the feed. If the price is false, the guardian must run `hourglass guardian stop` before the bounds have widened."
       - {eval_time: 20m, alertname: HourglassFeedHalted, exp_alerts: []}
 
+  - name: a feed has values that the aggregator did not see certified
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_feed_suspect_values{instance="a", verdict="uncertified", chain="8453", feed="0xFE", transaction="0x7a", price="54.5", raw_price="5450"}
+        values: "_x4 1x10"
+      - series: hourglass_aggregator_feed_suspect_values{instance="a", verdict="unverified", chain="8453", feed="0xFE", transaction="0x7a", price="54.5", raw_price="5450"}
+        values: "1x14"
+      - series: hourglass_aggregator_feed_audit_gaps{instance="a", chain="8453", cause="discovery"}
+        values: "1x14"
+    alert_rule_test:
+      - {eval_time: 3m, alertname: HourglassFeedValueUncertified, exp_alerts: []}
+      - eval_time: 5m
+        alertname: HourglassFeedValueUncertified
+        exp_alerts:
+          - exp_labels: {severity: critical, verdict: uncertified, instance: a, chain: "8453", feed: "0xFE", transaction: "0x7a", price: "54.5", raw_price: "5450"}
+            exp_annotations:
+              summary: "Transaction 0x7a gave feed 0xFE on chain 8453 the value 54.5, which its stream did not certify."
+              description: "A quorum may have forged it. Tell the guardian at once, and have the arbiter run `hourglass evidence signers 0x7a --chain 8453 --feed 0xFE --value=5450`."
+      - {eval_time: 0m, alertname: HourglassFeedValueUnverified, exp_alerts: []}
+      - eval_time: 3m
+        alertname: HourglassFeedValueUnverified
+        exp_alerts:
+          - exp_labels: {severity: warning, verdict: unverified, instance: a, chain: "8453", feed: "0xFE", transaction: "0x7a", price: "54.5", raw_price: "5450"}
+            exp_annotations:
+              summary: "Transaction 0x7a gave feed 0xFE on chain 8453 the value 54.5, which this node cannot verify."
+              description: "The node may have missed its tick. If no other aggregator saw it and the price looks false, tell the guardian, and have the arbiter run `hourglass evidence signers 0x7a --chain 8453 --feed 0xFE --value=5450`."
+      - {eval_time: 9m, alertname: HourglassFeedAuditIncomplete, exp_alerts: []}
+      - eval_time: 11m
+        alertname: HourglassFeedAuditIncomplete
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, chain: "8453", cause: discovery}
+            exp_annotations:
+              summary: "A forged feed value on chain 8453 could go unnoticed. The cause is `discovery`."
+              description: "For `endpoint` or `discovery`, use an RPC endpoint that serves `eth_getLogs` without an address. For `overload`, the log names the contracts whose updates were not checked."
+
   - name: a schedule cannot start what is due, until its owner has paid
     interval: 1m
     input_series:

@@ -6,6 +6,7 @@ from functools import partial
 from aggregator.extension import ExtensionFactory
 from aggregator.metrics import METRICS as CORE_METRICS
 from hourglass.chain.past_events import EventContract
+from hourglass.extensions.delivery.audit.metrics import METRICS as AUDIT_METRICS
 from hourglass.extensions.delivery.contracts.port import Deliveries
 from hourglass.extensions.delivery.contracts.reports_port import Reports
 from hourglass.extensions.delivery.extension import DeliveryExtension, DestinationChain
@@ -18,7 +19,7 @@ from hourglass.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
 from hourglass.extensions.stream_fees.extension import StreamFeesExtension
 from hourglass.extensions.stream_fees.meters import Meters
 
-METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *SCHEDULE_METRICS)
+METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *AUDIT_METRICS, *SCHEDULE_METRICS)
 """The definitions of all aggregator metrics, including the extensions'. The documentation is generated from this list.
 """
 

@@ -14,10 +14,15 @@ from aggregator.responses import ResponseHandler
 from aggregator.sending_order import SendingOrder
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
+from hourglass.chain.client import EvmChain
 from hourglass.chain.past_events import EventContract
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.audit.feed_logs import FeedLogs
+from hourglass.extensions.delivery.audit.job import FeedAuditWork
+from hourglass.extensions.delivery.audit.metrics import audit_metric_families
+from hourglass.extensions.delivery.audit.witness import Witness
 from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResult
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
@@ -48,7 +53,7 @@ class DestinationChain:
 
 
 class DeliveryExtension(Extension):
-    """Aggregator extension for deliveries. Without a `Deliveries` contract, it runs no jobs and its metrics are zero.
+    """Aggregator extension for deliveries. Without a `Deliveries` contract, it only audits feeds.
 
     Args:
         deliveries: The `Deliveries` contract on the source chain.
@@ -75,6 +80,8 @@ class DeliveryExtension(Extension):
         self._remote: list[ReportWork] = []
         self._feeds: list[StreamFeedWork] = []
         self._checks: list[DisarmedStreamWork] = []
+        chains = core.chain, *(destination.sender.chain for destination in other_chains)
+        self._audits = _build_audit_jobs(core, chains, self._feeds)
         if self._local is None:
             return
         core.delivery_checks.append(self._local.may_deliver)
@@ -96,8 +103,9 @@ class DeliveryExtension(Extension):
             core.streams.certified_for(feeds.chain.chain_id).connect(feeds.on_value_certified)
 
     def jobs(self) -> Sequence[Job]:
-        """Return a delivery job, a feed job and a check for disarmed streams for each chain."""
-        return () if self._local is None else (self._local, *self._remote, *self._feeds, *self._checks)
+        """Return a delivery job, a feed job, a check for disarmed streams and an audit of feeds for each chain."""
+        local = () if self._local is None else (self._local,)
+        return *local, *self._remote, *self._feeds, *self._checks, *self._audits
 
     def contracts(self) -> Sequence[EventContract]:
         """Return the contracts whose events the aggregator follows: `Deliveries` and `Reports`."""
@@ -120,6 +128,7 @@ class DeliveryExtension(Extension):
         yield from delivery_metric_families(self._local)
         yield from remote_delivery_metric_families(self._remote)
         yield from feed_metric_families(self._feeds)
+        yield from audit_metric_families(self._audits)
 
     def routes(self) -> Sequence[web.RouteDef]:
         """Return the HTTP route that serves certified cross-chain reports."""
@@ -208,6 +217,32 @@ def _build_feed_job(core: NodeCore, deliveries: DeliveryWork, sender: Transactio
         reimbursements=Reimbursements(sender.chain, sender.account.address),
         tables=core.streams.tables,
     )
+
+
+def _build_audit_jobs(
+    core: NodeCore, chains: Sequence[Chain], feeds: Sequence[StreamFeedWork]
+) -> list[FeedAuditWork]:
+    """Build an audit for each chain that has an EVM. The in-memory chain has no feed events."""
+    if not (audited := [chain for chain in chains if isinstance(chain, EvmChain)]):
+        return []
+    witness = Witness(core.streams, lambda: (driver.session.terms for driver in core.phases.all_drivers()))
+
+    def list_named_feeds(chain_id: int) -> set[Address]:
+        tracked = (each for job in feeds if job.chain.chain_id == chain_id for each in job.feeds.values())
+        return {each.consumer.account for each in tracked if each.consumer}
+
+    return [
+        FeedAuditWork(
+            name=f"audit of feeds on chain {chain.chain_id}",
+            turns=core.turns,
+            source_chain=core.chain,
+            backend=core.edges.backend,
+            logs=FeedLogs(chain.isolated(), core.chain.state_machine),
+            witness=witness,
+            named_feeds=partial(list_named_feeds, chain.chain_id),
+        )
+        for chain in audited
+    ]
 
 
 def _build_check_job(

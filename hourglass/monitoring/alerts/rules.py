@@ -53,6 +53,14 @@ TABLE_STALE_AT = MetricSeries("hourglass_aggregator_table_stale_timestamp_second
 TABLE_DUE_AT = MetricSeries("hourglass_aggregator_table_due_timestamp_seconds")
 CONFIRMATIONS = MetricSeries("hourglass_aggregator_setting", {"name": "chain.confirmations"})
 LIST_SLASHES = "Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml`"
+SUSPECT_VALUE = (
+    "Transaction {{ $labels.transaction }} gave feed {{ $labels.feed }} on chain {{ $labels.chain }} the value "
+    "{{ $labels.price }}"
+)
+SIGNERS_COMMAND = (
+    "`hourglass evidence signers {{ $labels.transaction }} --chain {{ $labels.chain }} --feed {{ $labels.feed }} "
+    "--value={{ $labels.raw_price }}`"
+)
 
 
 def _any_node_condition(name: str, condition: Callable[[MetricSeries], Expression]) -> Expression:
@@ -349,6 +357,34 @@ RULES = (
         "{{ $value }} stream feeds on chain {{ $labels.chain }} are halted by a value beyond their bounds.",
         "Reads revert until the bounds allow the price. `hourglass status EXECUTION` names the feed. If the price "
         "is false, the guardian must run `hourglass guardian stop` before the bounds have widened.",
+    ),
+    Rule(
+        "HourglassFeedValueUncertified",
+        MetricSeries("hourglass_aggregator_feed_suspect_values", {"verdict": "uncertified"}) > 0,
+        0,
+        AlertSeverity.CRITICAL,
+        f"{SUSPECT_VALUE}, which its stream did not certify.",
+        f"A quorum may have forged it. Tell the guardian at once, and have the arbiter run {SIGNERS_COMMAND}.",
+        max_alerts=10,
+    ),
+    Rule(
+        "HourglassFeedValueUnverified",
+        MetricSeries("hourglass_aggregator_feed_suspect_values", {"verdict": "unverified"}) > 0,
+        MINUTE_S,
+        AlertSeverity.WARNING,
+        f"{SUSPECT_VALUE}, which this node cannot verify.",
+        "The node may have missed its tick. If no other aggregator saw it and the price looks false, tell the "
+        f"guardian, and have the arbiter run {SIGNERS_COMMAND}.",
+        max_alerts=10,
+    ),
+    Rule(
+        "HourglassFeedAuditIncomplete",
+        MetricSeries("hourglass_aggregator_feed_audit_gaps") > 0,
+        10 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "A forged feed value on chain {{ $labels.chain }} could go unnoticed. The cause is `{{ $labels.cause }}`.",
+        "For `endpoint` or `discovery`, use an RPC endpoint that serves `eth_getLogs` without an address. For "
+        "`overload`, the log names the contracts whose updates were not checked.",
     ),
     Rule(
         "HourglassScheduleStands",

@@ -1,0 +1,117 @@
+"""Polls one chain for the events of every contract that claims to be a feed of this state machine.
+
+The query names no address, because nothing registers a pull-only feed. For that reason, and because nodes follow no
+events on destination chains, it cannot share the event dispatcher's request.
+"""
+
+from collections import deque
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+
+from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
+from hourglass.chain.client import EvmChain
+from hourglass.chain.decoding import decode_chain_logs
+from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
+from hourglass.chain.port import Block, ChainLog
+from hourglass.chain.view_batches import MAX_VIEWS
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.feed_events import (
+    EVENTS,
+    FeedIdentity,
+    build_view_call,
+    read_identity,
+)
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
+
+LOOK_BACK = BlockSpan(seconds=600, min_blocks=50)
+"""The blocks before the first poll that are read, so that a restart leaves no gap."""
+READS_PER_BLOCK = 3
+"""Successive polls overlap, which finds the events that a reorg has added or a lagging endpoint has omitted."""
+MAX_BLOCKS, MAX_NEW_EMITTERS, MAX_NEW_FEEDS = 1_000, 500, 20
+"""The limits of one poll."""
+MAX_EMITTERS = 8_192
+RECHECK_POLLS = 20
+"""The polls after which a failed query without addresses, and a contract that seemed to be no feed, are tried again."""
+
+
+@dataclass
+class FeedLogs:
+    """A cursor over a chain's feed events."""
+
+    chain: EvmChain
+    state_machine: Address
+    is_overloaded: bool = False
+    """True if the last poll reached one of its limits."""
+    _starts: deque[int] = field(default_factory=partial(deque, maxlen=READS_PER_BLOCK))
+    _feeds: BoundedCache[Address, FeedIdentity] = field(default_factory=lambda: BoundedCache(MAX_EMITTERS))
+    _others: BoundedCache[Address, None] = field(default_factory=lambda: BoundedCache(MAX_EMITTERS))
+    _polls: int = 0
+    _failures: int = 0
+
+    @property
+    def finds_all_feeds(self) -> bool:
+        """False while the endpoint serves logs only for given addresses."""
+        return self._failures < READS_PER_BLOCK
+
+    def reset(self) -> None:
+        """Make the next poll start near the head."""
+        self._starts.clear()
+
+    async def poll(self, head: Block, named: Collection[Address]) -> list[tuple[FeedIdentity, ChainLog]]:
+        """Return the new events, and the recent ones. After a ChainError, the next poll covers the same blocks."""
+        if not self._starts:
+            self._starts.append(await estimate_span_start_block(self.chain, head, LOOK_BACK))
+        self._polls += 1
+        if is_recheck := self._polls % RECHECK_POLLS == 0:
+            self._others.clear()
+        first, last = min(*self._starts, head.number), min(head.number, self._starts[-1] + MAX_BLOCKS)
+        logs = None
+        if self.finds_all_feeds or is_recheck:
+            with suppress(ChainError):
+                logs = await self._read(None, first, last)
+        is_complete = logs is not None
+        if logs is None:
+            addresses = list(dict.fromkeys((*named, *self._feeds)))[: max(len(named), MAX_NEW_EMITTERS)]
+            logs = await self._read(addresses or [self.state_machine], first, last)
+        self._failures = 0 if is_complete else self._failures + 1
+        self.is_overloaded = last < head.number
+        await self._identify(sorted({log.emitter for log in logs}, key=lambda emitter: emitter not in named))
+        self._starts.append(last + 1)
+        return [(identity, log) for log in logs if (identity := self._feeds.get(log.emitter))]
+
+    async def _read(self, addresses: list[Address] | None, first: int, last: int) -> list[ChainLog]:
+        query: dict[str, object] = {"topics": [["0x" + topic.hex() for topic in EVENTS]]}
+        if addresses is not None:
+            query["address"] = list(map(str, addresses))
+
+        async def read(start: BlockNumber, end: BlockNumber) -> tuple[ChainLog, ...]:
+            return await self.chain.logs(
+                query | {"fromBlock": hex(start), "toBlock": hex(end)}, decode_chain_logs
+            )
+
+        ranges = read_in_ranges(read, BlockNumber(first), BlockNumber(last), size=RangeSize())
+        return [log async for _, logs in ranges for log in logs]
+
+    async def _identify(self, emitters: list[Address]) -> None:
+        """Find the feeds among new emitters. Most are Chainlink's and Pyth's contracts, which emit the same events."""
+        new = [emitter for emitter in emitters if emitter not in self._feeds and emitter not in self._others]
+        claimants = []
+        for start in range(0, min(len(new), MAX_NEW_EMITTERS), MAX_VIEWS):
+            batch = new[start : start + MAX_VIEWS]
+            words = await self.chain.call_views(
+                [build_view_call(emitter, "stateMachine") for emitter in batch]
+            )
+            for emitter, word in zip(batch, words, strict=True):
+                if word == self.state_machine.rjust(WORD_BYTES, b"\0"):
+                    claimants.append(emitter)
+                else:
+                    self._others[emitter] = None
+        self.is_overloaded |= len(new) > MAX_NEW_EMITTERS or len(claimants) > MAX_NEW_FEEDS
+        for emitter in claimants[:MAX_NEW_FEEDS]:
+            if (identity := await read_identity(self.chain, emitter)) is None:
+                self._others[emitter] = None
+            else:
+                self._feeds[emitter] = identity
