@@ -10,6 +10,7 @@ import {GasPayments} from "./libraries/GasPayments.sol";
 import {GasPrices} from "./libraries/GasPrices.sol";
 import {MinimalProofs} from "./libraries/MinimalProofs.sol";
 import {StreamProofs} from "./libraries/StreamProofs.sol";
+import {IStoredPrices, UrgentUpdates} from "./libraries/UrgentUpdates.sol";
 
 /// @title The functions that GasDeposits calls on a feed or on a RemoteDeliveries contract
 interface IReimbursedTarget {
@@ -26,9 +27,10 @@ interface IReimbursedTarget {
 /// useful work and is paid, or reverts. The contract has no owner, and has the same address on every chain.
 /// If a sponsor lists several relayers, none of them can keep the others from updating a feed: each may spend only half
 /// of the day's budget on updates, and each interval admits a second call from another relayer than the first.
-/// @dev Invariants: the contract holds the sum of all balances, and no payment takes a sponsor's spending on one UTC
-/// day above its limit. Every function that changes state is `nonReentrant`, so a target cannot change a sponsor's
-/// terms during a call, and no gas is measured twice.
+/// A sponsor can reserve part of its balance for a feed's urgent updates, which those limits must not keep out.
+/// @dev Invariants: the contract holds the sum of all balances. On one UTC day, a sponsor pays at most its limit for
+/// ordinary calls, and at most a feed's reserve for that feed's urgent updates. Every function that changes state is
+/// `nonReentrant`, so a target cannot change a sponsor's terms during a call, and no gas is measured twice.
 contract GasDeposits is ReentrancyGuardTransient {
     // ── Errors and events ────────────────────────────────────────────────────────────────────────────
 
@@ -57,11 +59,17 @@ contract GasDeposits is ReentrancyGuardTransient {
     error TooManyRelayers(uint256 limit);
     /// @notice The account cannot receive this ether. Use another account.
     error CannotReceive(address account);
+    /// @notice The update is neither a large move, a halt nor the end of one, for any key of the reserve. Call
+    /// `updateFeed`.
+    error UpdateNotUrgent(address feed);
+    /// @notice The feed's reserve has nothing left for this update today. The sponsor can refill it with `setReserve`.
+    error ReserveSpent(address feed);
 
     event GasDeposited(address indexed sponsor, address indexed from, uint256 amount);
     event GasWithdrawn(address indexed sponsor, address indexed recipient, uint256 amount);
     event TermsSet(address indexed sponsor, uint96 perDay, uint64 maxGasPrice, address[] relayers);
     event TargetSet(address indexed sponsor, address indexed target, uint32 maxGas, uint32 interval);
+    event ReserveSet(address indexed sponsor, address indexed feed, uint96 size, bytes keys);
     event Reimbursed(address indexed sponsor, address indexed target, address indexed relayer, uint256 amount);
 
     // ── Constants and storage ────────────────────────────────────────────────────────────────────────
@@ -83,6 +91,8 @@ contract GasDeposits is ReentrancyGuardTransient {
         uint64 day; //      256: days since the Unix epoch
         uint96 perDay;
         uint64 maxGasPrice;
+        uint96 reserved; // the sum of the reserves' sizes, which ordinary calls leave in the balance
+        uint96 held; // the sum of what is left of the reserves
         address[] relayers;
         address[] targets;
     }
@@ -100,9 +110,17 @@ contract GasDeposits is ReentrancyGuardTransient {
         uint64 day;
     }
 
+    struct Reserve {
+        uint96 size;
+        uint96 held; // what was left on `day`
+        uint64 day; // zero until the sponsor sets the reserve
+        bytes keys;
+    }
+
     mapping(address sponsor => Account) private _accounts;
     mapping(address sponsor => mapping(address target => Target)) private _targets;
     mapping(address sponsor => mapping(address relayer => Share)) private _shares;
+    mapping(address sponsor => mapping(address feed => Reserve)) private _reserves;
 
     // ── Sponsors ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -124,7 +142,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     }
 
     /// @notice Replaces the caller's terms. Payments made earlier on the same day count against the new limit.
-    /// @param perDay The most wei to pay per UTC day, for all targets together.
+    /// @param perDay The most wei to pay per UTC day, for all targets together, apart from reserves. Zero stops
+    /// the payments from reserves too.
     /// @param maxGasPrice The highest gas price to pay, in wei.
     /// @param relayers The only accounts to pay. If the list is empty, any account is paid.
     function setTerms(uint96 perDay, uint64 maxGasPrice, address[] calldata relayers) external nonReentrant {
@@ -137,7 +156,8 @@ contract GasDeposits is ReentrancyGuardTransient {
 
     /// @notice Lists a feed or a RemoteDeliveries contract that the caller pays for. The caller trusts the target to
     /// report useful work truthfully.
-    /// @param maxGas The most gas that one call may use, including its calldata. Zero stops payments.
+    /// @param maxGas The most gas that one call may use, including its calldata. Zero stops payments, and
+    /// releases the target's reserve.
     /// @param interval The minimum number of seconds between two paid calls, apart from one more call by another listed
     /// relayer. For a feed, it starts when the paid value was signed, so that an old value cannot keep out a fresh one.
     function setTarget(address target, uint32 maxGas, uint32 interval) external nonReentrant {
@@ -145,6 +165,17 @@ contract GasDeposits is ReentrancyGuardTransient {
         if (!settings.isListed) _accounts[msg.sender].targets.push(target);
         (settings.maxGas, settings.interval, settings.isListed) = (maxGas, interval, true);
         emit TargetSet(msg.sender, target, maxGas, interval);
+        if (maxGas == 0 && _reserves[msg.sender][target].size != 0) _setReserve(target, Reserve(0, 0, 0, ""));
+    }
+
+    /// @notice Reserves part of the caller's balance for the urgent updates of a guarded feed. The reserve starts full,
+    /// and is refilled once per UTC day from the balance that no reserve holds. The caller can still withdraw it.
+    /// @param size The wei to reserve. Reserves are independent if the balance covers all of them.
+    /// @param keys For a keyed feed, the keys to pay for: the first 5 bytes of each ID's hash, in ascending order.
+    function setReserve(address feed, uint96 size, bytes calldata keys) external nonReentrant {
+        if (_targets[msg.sender][feed].maxGas == 0) revert TargetNotSponsored(msg.sender, feed);
+        UrgentUpdates.requireSorted(keys);
+        _setReserve(feed, Reserve(size, size, _today(), keys));
     }
 
     // ── Relayers ─────────────────────────────────────────────────────────────────────────────────────
@@ -174,6 +205,33 @@ contract GasDeposits is ReentrancyGuardTransient {
         if (share != UNLIMITED) _shares[sponsor][msg.sender].spent += uint96(amount);
     }
 
+    /// @notice Calls `feed.update(proof)` and reimburses the caller from the feed's reserve. The sponsor's gas price
+    /// cap, daily limit, shares and interval do not apply.
+    /// @dev The last half of the reserve pays only for large moves, and for each at most its key's equal part. Neither
+    /// repeated halts nor one call for each key can therefore spend what a crash of the other keys needs.
+    /// @return amount The wei paid: the urgent values' part of the cost, as far as the reserve allows. Reverting instead
+    /// would let anyone waste a relayer's gas by updating one of its keys first.
+    /// Requirements: the sponsor pays for this feed (TargetNotSponsored), caller (RelayerNotSponsored) and gas
+    /// (GasAboveCap); a value is urgent (UpdateNotUrgent); the reserve can pay something (ReserveSpent); the proof has no
+    /// extra bytes (PaddedProof).
+    function updateFeedFromReserve(address sponsor, address feed, bytes calldata proof)
+        external
+        nonReentrant
+        returns (uint256 amount)
+    {
+        uint256 gasAtStart = gasleft();
+        _requireSponsored(sponsor, feed);
+        (UrgentUpdates.Counts memory counts, uint256 allowance) = _updateUrgently(sponsor, feed, proof);
+        bytes memory call = abi.encodeCall(this.updateFeedFromReserve, (sponsor, feed, proof));
+        amount = _cost(_targets[sponsor][feed].maxGas, gasAtStart, call);
+        amount = Math.min(amount * counts.urgent / counts.values, allowance);
+        _reserves[sponsor][feed].held -= uint96(amount);
+        _accounts[sponsor].held -= uint96(amount);
+        _accounts[sponsor].balance -= uint96(amount);
+        emit Reimbursed(sponsor, feed, msg.sender, amount);
+        _send(msg.sender, amount);
+    }
+
     /// @notice Calls `deliveries.deliver(report, certificate)` and reimburses the caller from the balance of the
     /// workflow's creator, whom the signed report names. RemoteDeliveries rejects a repeated delivery.
     /// @return amount The wei paid.
@@ -197,7 +255,7 @@ contract GasDeposits is ReentrancyGuardTransient {
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Returns a sponsor's balance, the wei that it can still pay today, and its terms.
+    /// @notice Returns a sponsor's balance, the wei that it can still pay for ordinary calls today, and its terms.
     function accountOf(address sponsor)
         external
         view
@@ -229,6 +287,18 @@ contract GasDeposits is ReentrancyGuardTransient {
         hasSecondCall = _hasSecondCall(_targets[sponsor][feed], _positionOf(account.relayers, relayer));
     }
 
+    /// @notice Returns the size of a feed's reserve, the wei that it can still pay today, the size of all the sponsor's
+    /// reserves, the reserve's keys, and whether the sponsor has chosen a size, which may be zero.
+    function reserveOf(address sponsor, address feed)
+        external
+        view
+        returns (uint256 size, uint256 left, uint256 allReserves, bytes memory keys, bool isSet)
+    {
+        Account storage account = _accounts[sponsor];
+        Reserve storage reserve = _reserves[sponsor][feed];
+        return (reserve.size, _reserveLeft(account, reserve), account.reserved, reserve.keys, reserve.day != 0);
+    }
+
     /// @notice Returns every contract that a sponsor has listed, including those whose `maxGas` is now zero.
     function targetsOf(address sponsor) external view returns (address[] memory) {
         return _accounts[sponsor].targets;
@@ -241,9 +311,7 @@ contract GasDeposits is ReentrancyGuardTransient {
     function _admit(address sponsor, address target, uint256 time) private {
         Account storage account = _accounts[sponsor];
         Target storage settings = _targets[sponsor][target];
-        if (settings.maxGas == 0) revert TargetNotSponsored(sponsor, target);
-        uint8 position = _positionOf(account.relayers, msg.sender);
-        if (position == 0 && account.relayers.length != 0) revert RelayerNotSponsored(sponsor, msg.sender);
+        uint8 position = _requireSponsored(sponsor, target);
         uint256 dueAt = uint256(settings.paidAt) + settings.interval;
         if (block.timestamp >= dueAt) {
             settings.paidAt = uint64(Math.max(dueAt, Math.min(time, block.timestamp)));
@@ -257,6 +325,62 @@ contract GasDeposits is ReentrancyGuardTransient {
         if (price > account.maxGasPrice) revert GasPriceAboveCap(account.maxGasPrice, price);
         uint256 available = _available(account);
         if (available <= PAYMENT_GAS * price) revert GasDepositTooSmall(available, PAYMENT_GAS * price + 1);
+    }
+
+    /// @dev Returns the caller's position among the sponsor's relayers.
+    function _requireSponsored(address sponsor, address target) private view returns (uint8 position) {
+        if (_targets[sponsor][target].maxGas == 0) revert TargetNotSponsored(sponsor, target);
+        address[] storage relayers = _accounts[sponsor].relayers;
+        position = _positionOf(relayers, msg.sender);
+        if (position == 0 && relayers.length != 0) revert RelayerNotSponsored(sponsor, msg.sender);
+    }
+
+    function _setReserve(address feed, Reserve memory reserve) private {
+        Account storage account = _accounts[msg.sender];
+        Reserve storage old = _reserves[msg.sender][feed];
+        account.reserved = account.reserved - old.size + reserve.size;
+        account.held = account.held - old.held + reserve.held;
+        _reserves[msg.sender][feed] = reserve;
+        emit ReserveSet(msg.sender, feed, reserve.size, reserve.keys);
+    }
+
+    /// @dev Updates the feed, and returns the most that its reserve may pay for the update.
+    function _updateUrgently(address sponsor, address feed, bytes calldata proof)
+        private
+        returns (UrgentUpdates.Counts memory counts, uint256 allowance)
+    {
+        Reserve storage reserve = _reserves[sponsor][feed];
+        uint256 left = _refill(_accounts[sponsor], reserve);
+        if (left == 0) revert ReserveSpent(feed);
+        uint256 keyCount = 1;
+        if (uint256(bytes32(proof)) == KEYED_HEAD_BYTES) {
+            counts = UrgentUpdates.updateKeyed(IStoredPrices(feed), proof, reserve.keys);
+            keyCount = reserve.keys.length / UrgentUpdates.KEY_BYTES;
+        } else {
+            counts = UrgentUpdates.updateSingle(IStoredPrices(feed), proof);
+        }
+        if (counts.urgent == 0) revert UpdateNotUrgent(feed);
+        _requireMinimal(feed, proof);
+        uint256 half = reserve.size >> 1;
+        allowance = Math.min(left, Math.saturatingSub(left, half) + half * counts.large / keyCount);
+        if (allowance == 0) revert ReserveSpent(feed);
+    }
+
+    /// @dev Moves a reserve's record to today, and returns what it can pay.
+    function _refill(Account storage account, Reserve storage reserve) private returns (uint256) {
+        uint96 added = _dueRefill(account, reserve);
+        (reserve.held, reserve.day) = (reserve.held + added, _today());
+        account.held += added;
+        return _reserveLeft(account, reserve);
+    }
+
+    function _dueRefill(Account storage account, Reserve storage reserve) private view returns (uint96) {
+        if (reserve.day >= _today()) return 0;
+        return uint96(Math.min(reserve.size - reserve.held, Math.saturatingSub(account.balance, account.held)));
+    }
+
+    function _reserveLeft(Account storage account, Reserve storage reserve) private view returns (uint256) {
+        return account.perDay == 0 ? 0 : Math.min(account.balance, reserve.held + _dueRefill(account, reserve));
     }
 
     function _hasSecondCall(Target storage settings, uint8 position) private view returns (bool) {
@@ -273,7 +397,7 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @dev The day's budget is the daily limit or, if that is less, what the deposit can pay in all.
     function _shareLeft(Account storage account, Share storage share) private view returns (uint256) {
         if (account.relayers.length < 2) return UNLIMITED;
-        uint256 half = Math.min(account.perDay, uint256(account.balance) + _spentToday(account)) / 2;
+        uint256 half = Math.min(account.perDay, _unreserved(account) + _spentToday(account)) / 2;
         return share.day == _today() ? half - Math.min(half, share.spent) : half;
     }
 
@@ -285,29 +409,34 @@ contract GasDeposits is ReentrancyGuardTransient {
         MinimalProofs.requireKeyed(proof);
     }
 
-    /// @dev Pays for the gas used since `gasAtStart`. The transaction's own costs count only if an EOA calls this
-    /// contract directly, because a contract could claim them once for each call in a batch.
-    /// @param call The canonical encoding of the running call. See `GasPayments.paidCalldata`.
+    /// @dev Pays for an ordinary call, whose gas price `_admit` has checked.
     function _reimburse(address sponsor, address target, uint256 gasAtStart, bytes memory call)
         private
         returns (uint256 amount)
     {
-        if (msg.sender == tx.origin && msg.sender.code.length == 0) {
-            bytes calldata data = GasPayments.paidCalldata(call);
-            gasAtStart += GasPayments.TRANSACTION_GAS + GasPayments.calldataGas(data);
-            amount = _l1Fee(data);
-        }
         Account storage account = _accounts[sponsor];
         uint256 available = _available(account);
         uint256 maxGas = _targets[sponsor][target].maxGas;
-        uint256 gasUsed = gasAtStart + PAYMENT_GAS - gasleft();
-        if (gasUsed > maxGas) revert GasAboveCap(maxGas, gasUsed);
-        amount = Math.min(amount + gasUsed * GasPrices.refunded(account.maxGasPrice), maxGas * account.maxGasPrice);
+        amount = Math.min(_cost(maxGas, gasAtStart, call), maxGas * account.maxGasPrice);
         if (amount > available) revert GasDepositTooSmall(available, amount);
         (account.balance, account.spent, account.day) =
         (account.balance - uint96(amount), _spentToday(account) + uint96(amount), _today());
         emit Reimbursed(sponsor, target, msg.sender, amount);
         _send(msg.sender, amount);
+    }
+
+    /// @dev Returns the cost of the gas used since `gasAtStart`. The transaction's own costs count only if an EOA calls
+    /// this contract directly, because a contract could claim them once for each call in a batch.
+    /// @param call The canonical encoding of the running call. See `GasPayments.paidCalldata`.
+    function _cost(uint256 maxGas, uint256 gasAtStart, bytes memory call) private view returns (uint256 amount) {
+        if (msg.sender == tx.origin && msg.sender.code.length == 0) {
+            bytes calldata data = GasPayments.paidCalldata(call);
+            gasAtStart += GasPayments.TRANSACTION_GAS + GasPayments.calldataGas(data);
+            amount = _l1Fee(data);
+        }
+        uint256 gasUsed = gasAtStart + PAYMENT_GAS - gasleft();
+        if (gasUsed > maxGas) revert GasAboveCap(maxGas, gasUsed);
+        amount += gasUsed * GasPrices.refunded(UNLIMITED);
     }
 
     /// @dev Returns the L1 data fee of `data` on an OP Stack chain, or zero elsewhere. `getL1FeeUpperBound` would be
@@ -337,7 +466,11 @@ contract GasDeposits is ReentrancyGuardTransient {
     }
 
     function _available(Account storage account) private view returns (uint256) {
-        return Math.min(account.balance, account.perDay - Math.min(account.perDay, _spentToday(account)));
+        return Math.min(_unreserved(account), Math.saturatingSub(account.perDay, _spentToday(account)));
+    }
+
+    function _unreserved(Account storage account) private view returns (uint256) {
+        return Math.saturatingSub(account.balance, account.reserved);
     }
 
     function _spentToday(Account storage account) private view returns (uint96) {

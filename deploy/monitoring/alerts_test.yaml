@@ -268,7 +268,7 @@ tests:
       - series: hourglass_aggregator_feeds_unpaid{instance="a", chain="8453", creator="0xc0"}
         values: "0x4 1x10 0x10"
     alert_rule_test:
-      - {eval_time: 7m, alertname: HourglassFeedUnpaid, exp_alerts: []}
+      - {eval_time: 6m, alertname: HourglassFeedUnpaid, exp_alerts: []}
       - eval_time: 12m
         alertname: HourglassFeedUnpaid
         exp_alerts:
@@ -277,6 +277,31 @@ tests:
               summary: "The gas deposit of 0xc0 does not pay for the updates of 1 feeds on chain 8453."
               description: "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, or gas costs more than its cap. Only the creator can change that."
       - {eval_time: 25m, alertname: HourglassFeedUnpaid, exp_alerts: []}
+
+  - name: neither the reserve nor the aggregator could pay for a halt
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_feed_reserves_low{instance="a", chain="1", creator="0xc0"}
+        values: "0x4 1x10 0x10"
+      - series: hourglass_aggregator_feed_halts_unaffordable{instance="a", chain="1"}
+        values: "0x4 1x10 0x10"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: HourglassFeedReserveLow, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HourglassFeedReserveLow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, chain: "1", creator: "0xc0"}
+            exp_annotations:
+              summary: "The gas deposit of 0xc0 could not pay for a halt of 1 feeds on chain 1 during a gas spike."
+              description: "After a crash, readers could get the old price. `hourglass gas show` lists the reserves, and the creator sets one with `hourglass gas cover FEED --reserve ETHER`."
+      - eval_time: 12m
+        alertname: HourglassHaltUnaffordable
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, chain: "1"}
+            exp_annotations:
+              summary: "a could not advance the gas of a feed's halt on chain 1 during a gas spike."
+              description: "A halt at 500 gwei ties up 0.3 ether until it is reimbursed. Check the account's balance on that chain, `budget_ether_per_day`, `strangers_ether_per_day` and `max_fee_gwei`."
+      - {eval_time: 25m, alertname: HourglassHaltUnaffordable, exp_alerts: []}
 
   - name: a gas deposit runs low and is topped up
     interval: 1m

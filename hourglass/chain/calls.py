@@ -44,7 +44,11 @@ class BaseCall:
     budget unless it is essential.
     """
     is_essential: ClassVar[bool] = False
-    """True if operators lose pay unless the call is mined in time. It has the same budget as a certificate."""
+    """True if someone loses money unless the call is mined in time. It has the same budget as a certificate."""
+    is_urgent: ClassVar[bool] = False
+    """True if the call must land during a gas spike, and is reimbursed at any gas price. It may exceed the default fee
+    cap, but not one that the operator has set.
+    """
     is_credited: ClassVar[bool] = False
     """True if the fee vault credits the sender with an amount that depends on the gas price.
 

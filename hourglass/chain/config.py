@@ -197,7 +197,9 @@ class TransactionsConfig(StrictModel):
     transaction_patience_s: float = Field(default=30.0, gt=0)
     """Seconds that a transaction may stay pending before it is replaced with the same nonce and a 12.5% higher fee."""
     max_fee_gwei: float = Field(default=500.0, gt=0)
-    """Upper limit on a transaction's maximum fee per gas, in gwei."""
+    """Upper limit on a transaction's maximum fee per gas, in gwei. If you do not set it, an aggregator may offer 600
+    to land a feed's urgent update, which a gas deposit reimburses.
+    """
 
 
 class ChainConfig(TransactionsConfig, ConnectionConfig):

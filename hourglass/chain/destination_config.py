@@ -51,6 +51,8 @@ class WatchedChainConfig(ConnectionConfig):
     def to_chain_config(self) -> DestinationSettings:
         """Convert these settings to the `ChainConfig` form that chain clients and transaction senders accept."""
         shared = {name: value for name, value in self if name not in ("deliveries", "key")}
+        if "max_fee_gwei" not in self.model_fields_set:
+            shared.pop("max_fee_gwei", None)  # Urgent calls may exceed only the default.
         return DestinationSettings(state_machine=self.deliveries, **shared)
 
 

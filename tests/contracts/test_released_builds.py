@@ -21,7 +21,7 @@ from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, known_flaws
 DERIVED_ADDRESSES = {
     "ERC1967Proxy": "0x8cCcE24E8e8bD364F6Ca50D1D19fD77645c4Ea36",
     "ExecutionCover": "0x66721eBe082dcC02fE29A6422E565B0205AC9B0E",
-    "GasDeposits": "0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36",
+    "GasDeposits": "0xE20B4557c04009eca9E7B0Ba62b8f44ecb2e4636",
     "Releases": "0x5FDEf45666dfc213b4c8Ae9E255e3Cbdfd46D161",
     "Renewals": "0x88c7f1347dd3d1C1d457E251E1F074DC315ae0af",
     "TimelockController": "0xe6f4003B126AE494d4A885269D440E4495C40921",
@@ -40,7 +40,9 @@ def test_a_contract_whose_address_is_derived_stays_at_its_released_address(name:
 
 
 def test_the_earlier_gas_deposits_are_found_at_their_released_address() -> None:
-    assert [build.create2_address() for build in builds_of("GasDeposits")[:-1]] == [EARLIER_GAS_DEPOSITS]
+    assert [build.create2_address() for build in builds_of("GasDeposits")[:-1]] == [
+        *reversed(EARLIER_GAS_DEPOSITS)
+    ]
 
 
 def test_the_released_files_are_those_that_were_frozen(released_builds: ModuleType) -> None:

@@ -88,7 +88,16 @@ OPEN_FUNCTIONS = {
     "TimedSchedule": {"start"},
     "EventSchedule": {"start", "restart", "replace"},
     # These change the caller's own deposit, or relay on a sponsor's terms.
-    "GasDeposits": {"deposit", "setTarget", "setTerms", "withdraw", "updateFeed", "deliverReport"},
+    "GasDeposits": {
+        "deposit",
+        "setTarget",
+        "setReserve",
+        "setTerms",
+        "withdraw",
+        "updateFeed",
+        "updateFeedFromReserve",
+        "deliverReport",
+    },
     # These need voting power.
     "GuardedGovernor": {"propose", "vote"},
 }

@@ -303,6 +303,15 @@ contract FeedReimbursementsTest is Trusting, Inflating {
         assertPaysForNothingAdded(named("relayer"), address(deposits), call, 3, 1 << 2);
     }
 
+    function test_GasDeposits_updateFeedFromReserve_paysForNothingAdded() external {
+        _cover(deployed("GuardedStreamFeed", abi.encode(source, limits(), policy, tenPercent(), 8, bytes32(0), "")));
+        deposits.setReserve(feed, 0.5 ether, "");
+        deposits.updateFeed(address(this), feed, singleProof(block.timestamp, 5_000));
+        bytes memory crash = singleProof(block.timestamp + 1, 2_500);
+        bytes memory call = abi.encodeCall(deposits.updateFeedFromReserve, (address(this), feed, crash));
+        assertPaysForNothingAdded(named("relayer"), address(deposits), call, 3, 1 << 2);
+    }
+
     function test_anInflatedProofIsNotReimbursed() external {
         bytes memory proof = signedBy(EVERYBODY - 1, valueAt(uint64(block.timestamp), 5_000));
         StreamProofs.Proof memory decoded = abi.decode(proof, (StreamProofs.Proof));

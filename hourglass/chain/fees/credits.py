@@ -13,7 +13,7 @@ CREDITED = "Credited"
 
 def reimbursed_wei(receipt: dict[str, Any]) -> int:
     """Return the wei that `GasDeposits` paid to the sender, given an `eth_getTransactionReceipt` result."""
-    deposits = GAS_DEPOSITS, EARLIER_GAS_DEPOSITS
+    deposits = GAS_DEPOSITS, *EARLIER_GAS_DEPOSITS
     logs = [log for log in receipt["logs"] if Address.parse(log["address"]) in deposits]
     events = filter(None, (decode_log(load_contract(CONTRACT), log) for log in logs))
     return sum(

@@ -5,14 +5,19 @@ from typing import Any
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.port import Block, Chain
+from hourglass.workflow.feed_updates import KEY_PREFIX_BYTES
 from hourglass.workflow.identifiers import Address
 
 CONTRACT = "GasDeposits"
-GAS_DEPOSITS = Address.parse("0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36")
+GAS_DEPOSITS = Address.parse("0xE20B4557c04009eca9E7B0Ba62b8f44ecb2e4636")
 """The contract's CREATE2 address, which is the same on every chain."""
-EARLIER_GAS_DEPOSITS = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
+GAS_DEPOSITS_0_7 = Address.parse("0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36")
+"""The address of release 0.7.0's build, which has no reserves."""
+GAS_DEPOSITS_0_6 = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
 """The address of release 0.6.0's build, which has no relayers' shares and also reimburses padded calls."""
+EARLIER_GAS_DEPOSITS = GAS_DEPOSITS_0_7, GAS_DEPOSITS_0_6
 MAX_RELAYERS = 16
 WHOLE_BALANCE = 2**256 - 1
 """The amount with which `withdraw` pays out the whole balance."""
@@ -24,7 +29,7 @@ class GasAccount:
 
     balance: int = 0
     available: int = 0
-    """The amount that the sponsor can still pay today: the balance, capped by the rest of the daily limit."""
+    """The amount left for ordinary calls today: the unreserved balance, capped by the rest of the daily limit."""
     per_day: int = 0
     max_gas_price: int = 0
     relayers: tuple[Address, ...] = ()
@@ -66,12 +71,12 @@ class GasDeposits:
 
     @classmethod
     async def of_sponsor(cls, chain: Chain, sponsor: Address) -> "GasDeposits":
-        """Return the contract that a sponsor uses, at the head: the earlier build only if its terms are only there."""
+        """Return the contract that a sponsor uses, at the head: the latest build that has its terms."""
         head = await chain.head()
-        current, earlier = cls(chain, head), cls(chain, head, EARLIER_GAS_DEPOSITS)
-        if (await current.account(sponsor)).has_terms or not (await earlier.account(sponsor)).has_terms:
-            return current
-        return earlier
+        for address in (GAS_DEPOSITS, *EARLIER_GAS_DEPOSITS):
+            if (await cls(chain, head, address).account(sponsor)).has_terms:
+                return cls(chain, head, address)
+        return cls(chain, head)
 
     async def account(self, sponsor: Address) -> GasAccount:
         """Return a sponsor's deposit and terms."""
@@ -83,13 +88,19 @@ class GasDeposits:
         return GasTarget(*(await self._read("targetOf", sponsor, target))[:3])
 
     async def feed_share(self, sponsor: Address, feed: Address, relayer: Address) -> FeedShare | None:
-        """Return a listed relayer's share of a sponsor's deposit, or None for the earlier build, which has none."""
+        """Return a listed relayer's share of a sponsor's deposit, or None for 0.6.0's build, which has none."""
         found = (
-            ()
-            if self.address == EARLIER_GAS_DEPOSITS
-            else await self._read("shareOf", sponsor, feed, relayer)
+            () if self.address == GAS_DEPOSITS_0_6 else await self._read("shareOf", sponsor, feed, relayer)
         )
         return FeedShare(*found) if found else None
+
+    async def reserve(self, sponsor: Address, feed: Address) -> GasReserve:
+        """Return a feed's reserve, which is empty in the earlier builds."""
+        if self.address != GAS_DEPOSITS or not (found := await self._read("reserveOf", sponsor, feed)):
+            return GasReserve()
+        size, left, all_reserves, keys, is_set = found
+        prefixes = (keys[start : start + KEY_PREFIX_BYTES] for start in range(0, len(keys), KEY_PREFIX_BYTES))
+        return GasReserve(size, left, all_reserves, frozenset(prefixes), is_set)
 
     async def targets(self, sponsor: Address) -> dict[Address, GasTarget]:
         """Return the contracts that a sponsor pays for."""

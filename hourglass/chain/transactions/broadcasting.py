@@ -69,8 +69,9 @@ class Broadcaster:
         """Send a call with the next nonce. Raises ChainError if it exceeds a spending limit or is rejected."""
         if call.is_reimbursable:
             quote = cap_tip_to_refund(quote)
+        max_fee = self.spending.fee_cap_wei(call.is_urgent)
         for _ in range(MAX_SKIPPED_NONCES):
-            fee_plan = plan_transaction(self.nonces.next_nonce, gas, quote, self.spending.max_fee_wei)
+            fee_plan = plan_transaction(self.nonces.next_nonce, gas, quote, max_fee)
             self.spending.require_budget_for_new_transaction(
                 call, cause, quote, max_cost_wei(fee_plan), self.nonces
             )
@@ -81,7 +82,7 @@ class Broadcaster:
                 if not tracked.transactions:
                     self.nonces.release_nonce(tracked)
                 min_tip = parse_min_tip_wei(error.detail)
-                if fee_plan.max_priority_fee_per_gas_wei < min_tip <= self.spending.max_fee_wei:
+                if fee_plan.max_priority_fee_per_gas_wei < min_tip <= max_fee:
                     # An endpoint may suggest a lower priority fee than its own mempool accepts.
                     quote = replace(quote, priority_fee_wei=min_tip)
                     continue
@@ -119,7 +120,11 @@ class Broadcaster:
             log.info("a transaction was dropped and is sent again", nonce=tracked.nonce)
             await self._send(tracked, call, last.plan)
             return
-        previous_plan, max_fee = tracked.last_plan, self.spending.max_fee_wei
+        is_urgent = any(
+            later.call is not None and later.call.is_urgent and later.nonce >= tracked.nonce
+            for later in self.nonces.open.values()
+        )
+        previous_plan, max_fee = tracked.last_plan, self.spending.fee_cap_wei(is_urgent)
         raise_fees = outbid_fees if tracked.is_outbid else bump_fees
         fee_plan = (
             raise_fees(previous_plan, gas, quote, max_fee)
@@ -131,12 +136,10 @@ class Broadcaster:
             if last is not None:
                 # Resend anyway: if another transaction has the same nonce, we cannot tell whether the mempool has ours.
                 await self._send(tracked, last.call, last.plan)
-            detail = (
-                f"The transaction's fee is already at the limit of {format_gwei(self.spending.max_fee_wei)}."
-            )
+            detail = f"The transaction's fee is already at the limit of {format_gwei(max_fee)}."
             raise ChainError(Reason.FEE_TOO_LOW, detail)
         extra_wei = max(0, max_cost_wei(fee_plan) - tracked.reserved_wei)
-        self.spending.require_within_limits(quote, extra_wei, self.nonces.reserved_wei())
+        self.spending.require_within_limits(quote, extra_wei, self.nonces.reserved_wei(), is_urgent=is_urgent)
         if call is not None:
             try:
                 self.spending.require_third_party_budget(

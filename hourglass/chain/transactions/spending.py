@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from hourglass.chain.calls import Call, FeeQuote, Receipt
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.nonces import NonceTracker, SentTransaction, TrackedNonce
-from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.pricing import TransactionCause, max_cost_wei, plan_transaction
 from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -24,6 +24,10 @@ UNPAID_PERCENT = 50
 
 The rest is reserved for third parties that pay a fee. Their gas counts against the budget until the fee vault
 reimburses it.
+"""
+URGENT_MAX_FEE_GWEI = 600.0
+"""The default fee cap of urgent calls. It leaves room for a tip at a base fee of 500 gwei, and for replacing a
+transaction that is stuck at the ordinary cap.
 """
 DAY_S = 86_400.0
 MINUTE_S = 60.0
@@ -81,6 +85,8 @@ class SpendingLimits:
 
     max_fee_gwei: float = 500.0
     """Upper limit on the fee per gas, in gwei."""
+    urgent_max_fee_gwei: float = 0.0
+    """A higher limit for urgent calls and the nonces that block them, or 0 for none."""
     budget: Budget = field(default_factory=Budget)
     """The 24-hour limit on gas costs, net of the fee vault's reimbursements."""
     third_party_budget: Budget = field(default_factory=Budget)
@@ -98,6 +104,21 @@ class SpendingLimits:
         """The upper limit on the fee per gas, in wei."""
         return to_wei(self.max_fee_gwei, GWEI_DECIMALS)
 
+    def fee_cap_wei(self, is_urgent: bool) -> int:
+        """Return the upper limit on the fee per gas of an urgent or an ordinary transaction, in wei."""
+        return max(self.max_fee_wei, to_wei(self.urgent_max_fee_gwei, GWEI_DECIMALS) if is_urgent else 0)
+
+    def allows_urgent(self, gas: int, quote: FeeQuote, balance_wei: int) -> bool:
+        """Return True if the balance and all limits would admit a paying third party's urgent call at these fees."""
+        cap_wei, now = self.fee_cap_wei(is_urgent=True), loop_time()
+        wei = max_cost_wei(plan_transaction(0, gas, quote, cap_wei))
+        return (
+            quote.base_fee_wei <= cap_wei
+            and wei <= balance_wei
+            and self.third_party_budget.can_afford(wei, 0, now)
+            and self.budget.can_afford(wei, 0, now, THIRD_PARTY_PERCENT)
+        )
+
     @property
     def third_party_wei(self) -> int:
         """Wei spent on third-party transactions in the last 24 hours. Always 0 if there is no limit."""
@@ -114,18 +135,26 @@ class SpendingLimits:
     ) -> None:
         """Raise ChainError if a new transaction costing up to `wei` would exceed the fee cap or a spending limit."""
         can_wait = call.is_reimbursable and not call.is_essential
-        self.require_within_limits(quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if can_wait else 100)
+        self.require_within_limits(
+            quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if can_wait else 100, is_urgent=call.is_urgent
+        )
         percent = UNPAID_PERCENT if cause is TransactionCause.STRANGER else 100
         self.require_third_party_budget(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
 
     def require_within_limits(
-        self, quote: FeeQuote, more_wei: int, reserved_wei: int, percent: int = 100
+        self,
+        quote: FeeQuote,
+        more_wei: int,
+        reserved_wei: int,
+        percent: int = 100,
+        *,
+        is_urgent: bool = False,
     ) -> None:
         """Raise ChainError if the base fee exceeds the fee cap, or `more_wei` would exceed `percent` of the budget."""
-        if quote.base_fee_wei > self.max_fee_wei:
+        if quote.base_fee_wei > (cap_wei := self.fee_cap_wei(is_urgent)):
             detail = (
                 f"The base fee is {format_gwei(quote.base_fee_wei)}, above the limit of "
-                f"{format_gwei(self.max_fee_wei)}."
+                f"{format_gwei(cap_wei)}."
             )
             raise ChainError(Reason.FEE_TOO_LOW, detail)
         if not self.budget.can_afford(more_wei, reserved_wei, loop_time(), percent):

@@ -10,8 +10,10 @@ from hourglass.chain.fees.gas_deposits import (
     EARLIER_GAS_DEPOSITS,
     GAS_DEPOSITS,
     WHOLE_BALANCE,
+    GasAccount,
     GasDeposits,
 )
+from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import parse_address_argument
@@ -28,6 +30,13 @@ from hourglass.operations.gas_deposits import (
     check_relayers,
     send_to_deposits,
     warn_about_unfunded_relayers,
+)
+from hourglass.operations.gas_reserves import (
+    can_have_reserve,
+    choose_reserve,
+    describe_low_reserve,
+    read_pushed_keys,
+    set_reserve,
 )
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
@@ -93,7 +102,10 @@ async def limit(
     chain: ChainOption = None,
     output: Output = Format.table,
 ) -> None:
-    """Set the most that your gas deposit pays per day (UTC). Options that you omit keep their current values."""
+    """Set the most that your gas deposit pays per day (UTC). Options that you omit keep their current values.
+
+    A feed's reserve pays on top of this limit and at any gas price, unless the limit is 0.
+    """
     wei = parse_ether_to_wei(per_day)
     relayers = await _choose_relayers(context, relayer) if relayer else None
     if math.isnan(max_gas_price or 0):
@@ -132,11 +144,20 @@ async def cover(
             help=f"The most gas that one call may use. Initially {DEFAULT_MAX_GAS:,}. Use 0 to stop paying.",
         ),
     ] = None,
+    reserve: Annotated[
+        str | None,
+        typer.Option(
+            metavar="ETHER",
+            help="The part of the deposit that a guarded feed keeps for halts and moves of over 10 %. Initially 2, "
+            "plus 0.08 for each further key, but at most half of the unreserved balance. Use 0 for none.",
+        ),
+    ] = None,
     chain: ChainOption = None,
     output: Output = Format.table,
 ) -> None:
     """Pay for a feed's updates, or for deliveries on a destination chain, from your gas deposit."""
     interval_s = None if interval is None else parse_uint32_seconds(interval, "--interval")
+    reserve_wei = None if reserve is None else parse_ether_to_wei(reserve)
     destination = next((other for other in context.network.chains if other.chain_id == chain), None)
     deliveries = None if destination is None else Address.parse(destination.deliveries)
     address = deliveries if target == DELIVERIES else parse_address_argument(target)
@@ -155,7 +176,21 @@ async def cover(
     if interval_s is None:
         interval_s = before.interval_s if before.max_gas or address == deliveries else DEFAULT_FEED_INTERVAL_S
     gas = (before.max_gas or DEFAULT_MAX_GAS) if max_gas is None else max_gas
+    current = chosen = await deposits.reserve(payer.address, address)
+    if gas and deposits.address == GAS_DEPOSITS and await can_have_reserve(payer.chain, address):
+        keys = await read_pushed_keys(await context.chain(), payer.chain, address)
+        unreserved = (await deposits.account(payer.address)).balance - current.all_reserves
+        chosen = choose_reserve(current, reserve_wei, keys, unreserved)
+    elif reserve_wei:
+        raise invalid_config_error(
+            f"{address} cannot have a reserve: expected a covered feed with a trust policy and positive prices. Omit "
+            "--reserve."
+            if deposits.address == GAS_DEPOSITS
+            else "An earlier release's contract holds this deposit, and has no reserves: run `hourglass gas move`."
+        )
     await send_to_deposits(payer, deposits.address, "setTarget", address, gas, interval_s)
+    if chosen != current or reserve_wei:
+        await set_reserve(payer, address, chosen)
     await _show(payer.chain, payer.address, output)
 
 
@@ -168,7 +203,7 @@ async def show(
     chain: ChainOption = None,
     output: Output = Format.table,
 ) -> None:
-    """Show a gas deposit's balance, limits and covered contracts."""
+    """Show a gas deposit's balance, limits, covered contracts and reserves."""
     sponsor = context.address(address)
     if chain is None or chain == context.network.chain.chain_id:
         await _show(await context.chain(), sponsor, output)
@@ -197,7 +232,7 @@ async def withdraw(
     head = await payer.chain.head()
     balances = {
         contract: (await GasDeposits(payer.chain, head, contract).account(payer.address)).balance
-        for contract in (EARLIER_GAS_DEPOSITS, GAS_DEPOSITS)
+        for contract in (*EARLIER_GAS_DEPOSITS, GAS_DEPOSITS)
     }
     if not (total := sum(balances.values())):
         print_note(f"{payer.address} has no gas deposit on chain {payer.chain.chain_id}.")
@@ -218,32 +253,42 @@ async def withdraw(
 async def move(context: AccountContext, chain: ChainOption = None, output: Output = Format.table) -> None:
     """Move your gas deposit, with its limits and covered contracts, from an earlier release's contract to this one's.
 
+    Each guarded feed gains a reserve for halts, as with `hourglass gas cover`.
+
     Upgrade the aggregators first, because earlier releases do not know the new contract. If the command is interrupted,
     run it again. Ether that it has withdrawn but not yet deposited is in your account. With --safe, the Safe's own
     ether makes up for what relayers are paid until the batch is executed.
     """
     payer = await _payer(context, chain)
     in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    earlier = GasDeposits(payer.chain, in_use.block, EARLIER_GAS_DEPOSITS)
-    account = await earlier.account(payer.address)
-    if in_use.address == earlier.address:
-        for address, target in (await earlier.targets(payer.address)).items():
-            await send_to_deposits(
-                payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s
-            )
-        # Aggregators switch to the new contract once it has the terms.
-        await send_to_deposits(
-            payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers
-        )
-    if account.has_terms:
-        # Otherwise ether that arrives there later is spent on terms that `gas limit` no longer changes.
-        await send_to_deposits(payer, earlier.address, "setTerms", 0, 0, ())
-    earlier = GasDeposits(payer.chain, await payer.chain.head(), EARLIER_GAS_DEPOSITS)
-    if balance := (await earlier.account(payer.address)).balance:
-        # Relayers are still paid while a Safe's owners sign the batch, so an exact amount would revert.
-        await send_to_deposits(payer, earlier.address, "withdraw", WHOLE_BALANCE, payer.address)
-        await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
+    if in_use.address != GAS_DEPOSITS:
+        await _copy_terms(context, payer, in_use)
+    for address in EARLIER_GAS_DEPOSITS:
+        if (await GasDeposits(payer.chain, in_use.block, address).account(payer.address)).has_terms:
+            # Otherwise ether that arrives there later is spent on terms that `gas limit` no longer changes.
+            await send_to_deposits(payer, address, "setTerms", 0, 0, ())
+        earlier = GasDeposits(payer.chain, await payer.chain.head(), address)
+        if balance := (await earlier.account(payer.address)).balance:
+            # Relayers are still paid while a Safe's owners sign the batch, so an exact amount would revert.
+            await send_to_deposits(payer, address, "withdraw", WHOLE_BALANCE, payer.address)
+            await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
     await _show(payer.chain, payer.address, output)
+
+
+async def _copy_terms(context: Context, payer: Payer, earlier: GasDeposits) -> None:
+    """Give this release's contract the covered contracts and terms of an earlier one, and the initial reserves."""
+    account, targets = await earlier.account(payer.address), await earlier.targets(payer.address)
+    for address, target in targets.items():
+        await send_to_deposits(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
+    feeds = [address for address in targets if await can_have_reserve(payer.chain, address)]
+    for feed in feeds:
+        keys = await read_pushed_keys(await context.chain(), payer.chain, feed)
+        if (reserve := choose_reserve(GasReserve(), None, keys, account.balance, len(feeds))).is_set:
+            await set_reserve(payer, feed, reserve)
+    # Aggregators switch to the new contract once it has the terms.
+    await send_to_deposits(
+        payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers
+    )
 
 
 async def _choose_relayers(context: Context, given: list[str]) -> tuple[Address, ...]:
@@ -260,11 +305,29 @@ async def _payer(context: Context, chain: int | None) -> Payer:
     return await context.payer(None if chain == context.network.chain.chain_id else chain)
 
 
+def _warn_about_reserves(account: GasAccount, reserves: dict[Address, GasReserve]) -> None:
+    for feed, reserve in reserves.items():
+        if warning := describe_low_reserve(str(feed), reserve, reserve.keys, account.max_gas_price):
+            print_note(f"{warning} Deposit more, and run `hourglass gas cover` for it with `--reserve`.")
+    if any(0 < account.balance <= reserve.all_reserves for reserve in reserves.values()):
+        print_note(
+            "! The whole balance is reserved, so ordinary updates are not paid. Run `hourglass gas deposit`."
+        )
+
+
 async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
     with show_progress("Reading the gas deposit"):
         deposits = await GasDeposits.of_sponsor(chain, sponsor)
-        earlier = await GasDeposits(chain, deposits.block, EARLIER_GAS_DEPOSITS).account(sponsor)
+        earlier = [
+            await GasDeposits(chain, deposits.block, address).account(sponsor)
+            for address in EARLIER_GAS_DEPOSITS
+        ]
         account, targets = await deposits.account(sponsor), await deposits.targets(sponsor)
+        reserves = {
+            address: await deposits.reserve(sponsor, address)
+            for address in targets
+            if deposits.address == GAS_DEPOSITS and await can_have_reserve(chain, address)
+        }
     fields: dict[str, Any] = {
         "chain id": chain.chain_id,
         "account": str(sponsor),
@@ -277,15 +340,22 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
             f"{address}: up to {target.max_gas:,} gas, at least {target.interval_s} s apart"
             for address, target in targets.items()
         ],
+        "reserves": [
+            f"{address}: {ETHER.format_amount(reserve.left)} of {ETHER.format_amount(reserve.size)} left today"
+            for address, reserve in reserves.items()
+        ],
     }
     if output is not Format.json:
         fields["covers"] = "; ".join(fields["covers"]) or "nothing"
+        fields["reserves"] = "; ".join(fields["reserves"]) or "none"
     show_record(output, fields)
-    if deposits.address == EARLIER_GAS_DEPOSITS or earlier.balance:
+    if (earlier_wei := sum(each.balance for each in earlier)) or deposits.address != GAS_DEPOSITS:
         print_note(
-            "! An earlier release's contract, which also reimburses padded calls, holds "
-            f"{ETHER.format_amount(earlier.balance)}. Its owner should run `hourglass gas move`."
+            "! An earlier release's contract, which has no reserve for halts, holds "
+            f"{ETHER.format_amount(earlier_wei)}. Its owner should run `hourglass gas move`."
         )
+    if account.per_day:
+        _warn_about_reserves(account, reserves)
     steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
     if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
         print_note(f"→ This deposit pays for nothing until you run {' and '.join(missing)}.")

@@ -28,6 +28,7 @@ from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.extensions.delivery.jobs.disarmed_streams import DisarmedStreamWork
+from hourglass.extensions.delivery.jobs.halt_funds import HaltFunds
 from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
 from hourglass.extensions.delivery.jobs.reports import CrossChainDeliveries, ReportWork
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
@@ -215,6 +216,7 @@ def _build_feed_job(core: NodeCore, deliveries: DeliveryWork, sender: Transactio
         sender=sender.account.address,
         creators=frozenset(map(Address.parse, core.config.feeds_of)),
         reimbursements=Reimbursements(sender.chain, sender.account.address),
+        funds=HaltFunds(sender),
         tables=core.streams.tables,
     )
 

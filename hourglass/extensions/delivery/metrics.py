@@ -44,18 +44,41 @@ FEEDS = define_metric(
 UNPAID_FEEDS = define_metric(
     "feeds_unpaid",
     GAUGE,
-    "Number of feeds that are not updated because of their gas deposit's balance or limits.",
+    "Number of feeds whose due update is declined because of their gas deposit's balance or limits.",
     "chain",
     "creator",
+)
+LOW_RESERVES = define_metric(
+    "feed_reserves_low",
+    GAUGE,
+    "Number of guarded feeds whose gas deposit has no reserve that could pay for a halt during a gas spike.",
+    "chain",
+    "creator",
+)
+UNAFFORDABLE_HALTS = define_metric(
+    "feed_halts_unaffordable",
+    GAUGE,
+    "Number of feeds with a reserve whose halt the aggregator's balance or limits would keep out during a gas spike.",
+    "chain",
 )
 GAS_DEPOSIT_DAYS = define_metric(
     "gas_deposit_limit_ratio",
     GAUGE,
-    "Balance of a gas deposit that pays for a running feed, divided by its daily limit.",
+    "Balance of a gas deposit that pays for a running feed, less its reserves, divided by its daily limit.",
     "chain",
     "creator",
 )
-METRICS = (DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS, UNPAID_FEEDS, GAS_DEPOSIT_DAYS)
+METRICS = (
+    DELIVERIES,
+    GIVEN_UP,
+    REMOTE_DELIVERIES,
+    REMOTE_WAIT,
+    FEEDS,
+    UNPAID_FEEDS,
+    LOW_RESERVES,
+    UNAFFORDABLE_HALTS,
+    GAS_DEPOSIT_DAYS,
+)
 MAX_CREATOR_LABELS = 100
 
 
@@ -99,6 +122,8 @@ def feed_metric_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
 
 def _gas_deposit_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
     unpaid: Counter[tuple[str, ...]] = Counter()
+    low: Counter[tuple[str, ...]] = Counter()
+    unaffordable: Counter[tuple[str, ...]] = Counter()
     days: dict[tuple[str, ...], float] = {}
     creators = set[str]()
     for work in works:
@@ -107,8 +132,13 @@ def _gas_deposit_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
                 continue
             creator = bounded_label(str(tracked.value.creator), creators, MAX_CREATOR_LABELS)
             labels = str(work.chain.chain_id), creator
-            unpaid[labels] += tracked.is_unpaid
+            unpaid[labels] += tracked.is_unpaid and not tracked.is_served_by_others
+            low[labels] += tracked.is_reserve_low and tracked.value.creator not in work.creators
+            unaffordable[labels[:1]] += bool(tracked.offer.reserve.size) and not tracked.can_afford_halt
             if account.per_day:
-                days[labels] = min(account.balance / account.per_day, days.get(labels, float("inf")))
+                unreserved = max(0, account.balance - tracked.offer.reserve.all_reserves)
+                days[labels] = min(unreserved / account.per_day, days.get(labels, float("inf")))
     yield UNPAID_FEEDS.with_samples(unpaid)
+    yield LOW_RESERVES.with_samples(low)
+    yield UNAFFORDABLE_HALTS.with_samples(unaffordable)
     yield GAS_DEPOSIT_DAYS.with_samples(days)

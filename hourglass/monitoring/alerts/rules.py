@@ -334,7 +334,7 @@ RULES = (
     Rule(
         "HourglassFeedUnpaid",
         MetricSeries("hourglass_aggregator_feeds_unpaid") > 0,
-        5 * MINUTE_S,
+        2 * MINUTE_S,
         AlertSeverity.WARNING,
         "The gas deposit of {{ $labels.creator }} does not pay for the updates of {{ $value }} feeds on chain "
         "{{ $labels.chain }}.",
@@ -348,6 +348,26 @@ RULES = (
         AlertSeverity.WARNING,
         "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} holds less than its daily limit.",
         "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`.",
+    ),
+    Rule(
+        "HourglassFeedReserveLow",
+        MetricSeries("hourglass_aggregator_feed_reserves_low") > 0,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "The gas deposit of {{ $labels.creator }} could not pay for a halt of {{ $value }} feeds on chain "
+        "{{ $labels.chain }} during a gas spike.",
+        "After a crash, readers could get the old price. `hourglass gas show` lists the reserves, and the creator "
+        "sets one with `hourglass gas cover FEED --reserve ETHER`.",
+    ),
+    Rule(
+        "HourglassHaltUnaffordable",
+        MetricSeries("hourglass_aggregator_feed_halts_unaffordable") > 0,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} could not advance the gas of a feed's halt on chain {{ $labels.chain }} during a "
+        "gas spike.",
+        "A halt at 500 gwei ties up 0.3 ether until it is reimbursed. Check the account's balance on that chain, "
+        "`budget_ether_per_day`, `strangers_ether_per_day` and `max_fee_gwei`.",
     ),
     Rule(
         "HourglassFeedHalted",

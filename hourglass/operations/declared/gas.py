@@ -3,7 +3,8 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from hourglass.chain.fees.gas_deposits import MAX_RELAYERS, GasAccount, GasDeposits, GasTarget
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, MAX_RELAYERS, GasAccount, GasDeposits, GasTarget
+from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
@@ -20,9 +21,16 @@ from hourglass.operations.gas_deposits import (
     send_to_deposits,
     warn_about_unfunded_relayers,
 )
+from hourglass.operations.gas_reserves import (
+    can_have_reserve,
+    choose_reserve,
+    describe_low_reserve,
+    set_reserve,
+)
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.feed_updates import UpdateRule
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.schedules import DAY_S
 from hourglass.workflow.series import decode_continuous_metadata
 
@@ -37,8 +45,15 @@ class Covered:
     is_feed: bool = True
     replaces: tuple[Address, ...] = ()
     """The feed's predecessors, on any chain."""
-    heartbeats_s: frozenset[int] = frozenset()
-    """The ages at which aggregators update the feed's keys. Empty if they never do."""
+    rule: UpdateRule | None = None
+    """The rule by which aggregators update the feed, or None if they never do."""
+    is_declared_positive: bool = False
+    """True for a declared feed of positive prices, which can have a reserve once it is deployed."""
+
+    @property
+    def heartbeats_s(self) -> frozenset[int]:
+        """The ages at which aggregators update the feed's keys."""
+        return frozenset() if self.rule is None else self.rule.heartbeats_s
 
 
 def find_covered(
@@ -56,18 +71,21 @@ def find_covered(
                 tuple(map(Address.parse, feed.config.replaces)),
             )
             covered.append(
-                Covered(label, _address_of(feed), replaces=replaces, heartbeats_s=_heartbeats_s(phase))
+                Covered(
+                    label,
+                    _address_of(feed),
+                    replaces=replaces,
+                    rule=_rule_of(phase),
+                    is_declared_positive=not feed.config.allow_non_positive,
+                )
             )
         else:
             has_results = True
     for definition in definitions:
         for (index, chain_id), consumer in consumer_slots(definition, site.source.chain.chain_id).items():
             if chain_id == chain.chain_id and definition.phases[index].is_stream:
-                label, heartbeats_s = (
-                    f"the updates of {consumer.account}",
-                    _heartbeats_s(definition.phases[index]),
-                )
-                covered.append(Covered(label, _constant(consumer.account), heartbeats_s=heartbeats_s))
+                label, rule = f"the updates of {consumer.account}", _rule_of(definition.phases[index])
+                covered.append(Covered(label, _constant(consumer.account), rule=rule))
             elif chain_id == chain.chain_id:
                 has_results = True
     if has_results and site.destination_id is not None:
@@ -75,9 +93,8 @@ def find_covered(
     return covered
 
 
-def _heartbeats_s(stream: PhaseDefinition) -> frozenset[int]:
-    rule = decode_continuous_metadata(stream.metadata).deliver_when
-    return frozenset() if rule is None else rule.heartbeats_s
+def _rule_of(stream: PhaseDefinition) -> UpdateRule | None:
+    return decode_continuous_metadata(stream.metadata).deliver_when
 
 
 def _address_of(feed: DeclaredFeed) -> Callable[[], Address | None]:
@@ -101,6 +118,7 @@ async def plan_gas(plan: Plan, site: Site, budget: GasBudget, covered: Sequence[
         wanted = sum(DAY_S // age_s for age_s in contract.heartbeats_s)
         updates_per_day += min(wanted, DAY_S // max(interval_s, 1))
         await planner.note_replaced(contract)
+    await planner.plan_reserves(covered)
     await planner.note_low_limits(updates_per_day)
 
 
@@ -249,6 +267,49 @@ class _GasPlanner:
                 f"`or_older_than` is {heartbeat_s} s. Lower the deposit's `interval_s` in `funding`."
             )
         return interval_s
+
+    async def plan_reserves(self, covered: Sequence[Covered]) -> None:
+        """Plan a reserve for each guarded feed that aggregators update, and warn about those that are too small."""
+        payer = self.site.target
+        feeds = [
+            (feed, feed.rule.keys, await self.deposits.reserve(payer.address, feed.address() or ZERO_ADDRESS))
+            for feed in covered
+            if feed.rule is not None and await self._can_have_reserve(feed)
+        ]
+        if not feeds:
+            return
+        if self.deposits.address != GAS_DEPOSITS:
+            self.plan.notes.append(
+                f"! The gas deposit on chain {self._chain_id} is in an earlier release's contract, which has no "
+                f"reserve for halts. After the aggregators upgrade, run `hourglass gas move --chain {self._chain_id}`."
+            )
+            return
+        unreserved = self.account.balance + _unpaid_wei(self.account, self.budget) - feeds[0][2].all_reserves
+        new_count = sum(not current.is_set for *_, current in feeds)
+        for feed, keys, current in feeds:
+            reserve = choose_reserve(current, self.budget.reserve, keys, unreserved, new_count)
+            if self.budget.reserve is not None:
+                unreserved -= reserve.size - current.size
+            if reserve != current:
+                self._plan_reserve(feed, reserve)
+            subject = f"{feed.label} on chain {self._chain_id}"
+            if warning := describe_low_reserve(subject, reserve, keys, self._limits[1]):
+                self.plan.notes.append(f"{warning} Deposit more, and raise `reserve` in `funding`.")
+
+    async def _can_have_reserve(self, feed: Covered) -> bool:
+        # A declared feed can have an address and no code, while a multisig has yet to execute its batch.
+        if feed.is_declared_positive or (address := feed.address()) is None:
+            return feed.is_declared_positive
+        return await can_have_reserve(self.site.target.chain, address)
+
+    def _plan_reserve(self, feed: Covered, reserve: GasReserve) -> None:
+        text = (
+            f"Reserve {ETHER.format_amount(reserve.size)} of the gas deposit for halts and large moves among "
+            f"{feed.label}, at any gas price and on top of the daily limit."
+        )
+        self.plan.steps.append(
+            Step(self._chain_id, text, lambda: set_reserve(self.site.target, feed.address(), reserve))
+        )
 
     async def note_low_limits(self, updates_per_day: int) -> None:
         """Warn if the limits would stop the payments at the current gas price, even if no price moves."""

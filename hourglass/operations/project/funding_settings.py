@@ -46,6 +46,10 @@ class GasBudget(Budget):
     """The most gas that one paid call may use. Initially as with `hourglass gas cover`."""
     interval_s: int | None = Field(default=None, ge=0, lt=2**32)
     """The minimum time between a feed's paid updates. Initially as with `hourglass gas cover`."""
+    reserve: Wei | None = None
+    """The part of the deposit that each guarded feed keeps for halts and moves of over 10 %, which it pays at any gas
+    price and on top of `per_day`. Initially as with `hourglass gas cover`.
+    """
 
 
 class FundingConfig(StrictModel):

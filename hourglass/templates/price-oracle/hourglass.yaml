@@ -21,9 +21,11 @@ contracts:
     # The operator table's least stake, and its greatest age in seconds. With 13 days here and above, the AVS's own limit decides.
     - [$Policy.min_stake, 1123200]
     - $Policy
-    # Bounds: a value is at most 60 s old, reads revert after 7,200 s, and the price may drift by 1,000 basis points per 300 s.
+    # Bounds: a value is at most 60 s old, reads revert after 4,200 s, and the price may drift by 1,000 basis points per 300 s.
+    # A larger move halts the feed. Reads then revert, which also blocks liquidations: for up to 40 minutes after a fall by half.
+    # A wider bound recovers sooner, but lets a false price move further. Keep the 4,200 s just above `or_older_than`.
     # The last entry would allow zero and negative prices.
-    - [60, 7200, 1000, 300, false]
+    - [60, 4200, 1000, 300, false]
     - 8 # decimals
     - keccak(ETH/USD) # the price ID, for readers that use Pyth's interface
     - ETH / USD
@@ -45,7 +47,7 @@ release:
 
 # On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
 # funding:
-#   gas: {deposit: 3 ether, per_day: 1 ether, max_gas_price: 250 gwei, interval_s: 12} # reimburses the updates of Feed
+#   gas: {deposit: 5 ether, per_day: 1 ether, max_gas_price: 250 gwei, interval_s: 12} # reimburses Feed's updates; 2 ether are kept for crashes
 #   renewals: {deposit: 0.5 ether} # restarts the stream if a chain rejects its operator table
 #   schedules: {deposit: 5 ether} # pays for the executions, up to a daily limit that per_day changes
 

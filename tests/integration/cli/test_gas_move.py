@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 from hourglass.chain.builds import Build
 from hourglass.chain.calls import Call
 from hourglass.chain.create2 import deploy_if_missing
-from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GAS_DEPOSITS, GasDeposits, build_call
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_6, GasDeposits, build_call
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
@@ -41,7 +41,7 @@ class Sponsor:
         return json.loads(ran.stdout), ran.stderr
 
     async def balances(self) -> list[int]:
-        return [await evm(self.world).balance(address) for address in (EARLIER_GAS_DEPOSITS, GAS_DEPOSITS)]
+        return [await evm(self.world).balance(address) for address in (GAS_DEPOSITS_0_6, GAS_DEPOSITS)]
 
     async def paying_contract(self) -> Address:
         offer = await Reimbursements(evm(self.world), RELAYER).offer(self.world.admin.address, FEED)
@@ -54,7 +54,7 @@ async def sponsor(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Sp
     async with shared_chain.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
         released = Build("GasDeposits", "dbc3f360").contract.bytecode
         await deploy_if_missing(evm(world), TransactionSender(evm(world), world.admin), released)
-        await world.send(build_call(EARLIER_GAS_DEPOSITS, "deposit", world.admin.address, value_wei=ETHER))
+        await world.send(build_call(GAS_DEPOSITS_0_6, "deposit", world.admin.address, value_wei=ETHER))
         (key := tmp_path / "key").touch(mode=0o600)
         key.write_text(world.admin.secret.hex())
         chain = {
@@ -70,10 +70,8 @@ async def sponsor(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Sp
 
 async def test_each_of_two_relayers_is_offered_half_for_feeds_after_the_move(sponsor: Sponsor) -> None:
     world = sponsor.world
-    await world.send(
-        build_call(EARLIER_GAS_DEPOSITS, "setTerms", ETHER, 10**11, [RELAYER, world.admin.address])
-    )
-    await world.send(build_call(EARLIER_GAS_DEPOSITS, "setTarget", FEED, 500_000, 7))
+    await world.send(build_call(GAS_DEPOSITS_0_6, "setTerms", ETHER, 10**11, [RELAYER, world.admin.address]))
+    await world.send(build_call(GAS_DEPOSITS_0_6, "setTarget", FEED, 500_000, 7))
 
     async def feed_share() -> float:
         offer = partial(Reimbursements(evm(world), RELAYER).offer, world.admin.address, FEED)
@@ -85,12 +83,12 @@ async def test_each_of_two_relayers_is_offered_half_for_feeds_after_the_move(spo
 
 
 async def test_an_earlier_deposit_is_served_until_it_moves_with_its_settings(sponsor: Sponsor) -> None:
-    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "setTerms", ETHER, 10**11, [RELAYER]))
-    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "setTarget", FEED, 500_000, 7))
+    await sponsor.world.send(build_call(GAS_DEPOSITS_0_6, "setTerms", ETHER, 10**11, [RELAYER]))
+    await sponsor.world.send(build_call(GAS_DEPOSITS_0_6, "setTarget", FEED, 500_000, 7))
     before, notes = await sponsor.gas("deposit", "1")
     assert "hourglass gas move" in notes
     assert await sponsor.balances() == [2 * ETHER, 0]
-    assert await sponsor.paying_contract() == EARLIER_GAS_DEPOSITS
+    assert await sponsor.paying_contract() == GAS_DEPOSITS_0_6
 
     for _ in range(2):
         after, notes = await sponsor.gas("move")
@@ -103,17 +101,17 @@ async def test_an_earlier_deposit_is_served_until_it_moves_with_its_settings(spo
 async def test_the_earlier_contract_pays_nothing_after_the_move(sponsor: Sponsor) -> None:
     """Ether can still arrive there, as from a top-up by an earlier release, and `gas limit` no longer reaches it."""
     owner, chain = sponsor.world.admin.address, evm(sponsor.world)
-    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "setTerms", ETHER, 10**11, []))
+    await sponsor.world.send(build_call(GAS_DEPOSITS_0_6, "setTerms", ETHER, 10**11, []))
     await sponsor.gas("move")
-    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "deposit", owner, value_wei=ETHER))
-    earlier = await GasDeposits(chain, await chain.head(), EARLIER_GAS_DEPOSITS).account(owner)
+    await sponsor.world.send(build_call(GAS_DEPOSITS_0_6, "deposit", owner, value_wei=ETHER))
+    earlier = await GasDeposits(chain, await chain.head(), GAS_DEPOSITS_0_6).account(owner)
     assert (earlier.balance, earlier.available) == (ETHER, 0)
 
 
 async def test_a_move_succeeds_although_the_balance_falls_while_a_multisig_signs_it(
     sponsor: Sponsor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "setTerms", ETHER, 10**11, [RELAYER]))
+    await sponsor.world.send(build_call(GAS_DEPOSITS_0_6, "setTerms", ETHER, 10**11, [RELAYER]))
     batch: list[Call] = []
 
     async def add_to_batch(_: Payer, call: Call) -> None:
@@ -121,7 +119,7 @@ async def test_a_move_succeeds_although_the_balance_falls_while_a_multisig_signs
 
     monkeypatch.setattr(Payer, "send", add_to_batch)
     await sponsor.gas("move")
-    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "withdraw", 1, RELAYER))
+    await sponsor.world.send(build_call(GAS_DEPOSITS_0_6, "withdraw", 1, RELAYER))
     for call in batch:
         await sponsor.world.send(call)
     assert await sponsor.balances() == [0, ETHER]

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasDeposits, GasTarget
+from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT, GasReserve
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import cap_tip_to_refund
 from hourglass.common.amounts import format_gwei
@@ -14,8 +15,6 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.workflow.identifiers import Address
 
-COST_MARGIN_PERCENT = 25
-"""The reserve that a deposit needs on top of a call's estimated cost, for a rising base fee and L1 data fees."""
 FORWARDING_GAS = 90_000
 """An allowance for the gas that `GasDeposits` adds to a forwarded call."""
 FORWARDING_PERCENT = 50
@@ -35,6 +34,14 @@ class ReimbursedFeedUpdate(CallContract):
 
     is_allowlisted: bool = field(default=False, compare=False)
     """True if the aggregator would also pay for this update itself, because `feeds_of` lists the creator."""
+
+
+@dataclass(frozen=True, slots=True)
+class UrgentFeedUpdate(ReimbursedFeedUpdate):
+    """A `GasDeposits.updateFeedFromReserve` call."""
+
+    is_essential = True
+    is_urgent = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +71,15 @@ class Offer:
     """True if the deposit pays this relayer despite `wait_s`, because another relayer opened the interval."""
     account: GasAccount | None = None
     """The sponsor's deposit, if it is meant to pay this relayer for this contract."""
+    reserve: GasReserve = field(default_factory=GasReserve)
+    """The feed's reserve, if the deposit is meant to pay this relayer."""
+    gas_price: int = 0
+
+    def from_reserve(self, large_moves: int) -> "Offer":
+        """Return the reserve's offer for an urgent update with this many large moves."""
+        gas = _covered_gas(self.reserve.allowance(large_moves), self.gas_price)
+        refusal = "" if gas else "The feed's reserve has nothing left for this update today."
+        return replace(self, refusal=refusal, wait_s=0, max_gas=gas)
 
     def fitting_gas(self, limit: int) -> int:
         """Lower a call's gas limit to what this offer pays for, if it pays at all."""
@@ -91,21 +107,29 @@ class GasReservations:
             self._gas -= reserved
 
 
+def _reimbursed_price(quote: FeeQuote) -> int:
+    return quote.base_fee_wei + cap_tip_to_refund(quote).priority_fee_wei
+
+
+def _covered_gas(wei: int, price: int) -> int:
+    return wei * 100 // (max(price, 1) * (100 + COST_MARGIN_PERCENT))
+
+
 def evaluate_terms(
     account: GasAccount, target: GasTarget, relayer: Address, quote: FeeQuote, now: int
 ) -> Offer:
     """Apply the contract's rules to the next call. A simulation cannot do that, because it has no gas price."""
-    price = quote.base_fee_wei + cap_tip_to_refund(quote).priority_fee_wei
+    price = _reimbursed_price(quote)
     if account.relayers and relayer not in account.relayers:
         return Offer(
             f"The gas deposit does not pay the relayer {relayer}. Its owner can list it with `hourglass gas limit`."
         )
     if not account.available:
-        return Offer("The gas deposit is empty, or its daily limit is reached.")
+        return Offer("The gas deposit is empty apart from its reserves, or its daily limit is reached.")
     if price > account.max_gas_price:
         cap = format_gwei(account.max_gas_price)
         return Offer(f"Gas costs {format_gwei(price)}, above the gas deposit's cap of {cap}.")
-    max_gas = account.available * 100 // (max(price, 1) * (100 + COST_MARGIN_PERCENT))
+    max_gas = _covered_gas(account.available, price)
     return Offer("", max(0, target.paid_at + target.interval_s - now), max_gas, target.max_gas)
 
 
@@ -126,12 +150,16 @@ class Reimbursements:
         own = account if not account.relayers or self.relayer in account.relayers else None
         is_shared = is_feed and len(account.relayers) > 1 and self.relayer in account.relayers
         share = await deposits.feed_share(sponsor, target, self.relayer) if is_shared else None
-        if share is not None:
-            if account.available and not share.available:
-                return Offer("This relayer has spent its half of the gas deposit's daily limit.", account=own)
-            account = replace(account, available=share.available)
+        if share is not None and account.available and not share.available:
+            terms = Offer("This relayer has spent its half of the gas deposit's daily limit.")
+        else:
+            account = account if share is None else replace(account, available=share.available)
+            terms = evaluate_terms(account, settings, self.relayer, quote, deposits.block.timestamp)
         return replace(
-            evaluate_terms(account, settings, self.relayer, quote, deposits.block.timestamp),
+            terms,
+            max_call_gas=settings.max_gas,
+            reserve=await deposits.reserve(sponsor, target) if is_feed and own else GasReserve(),
+            gas_price=_reimbursed_price(quote),
             deposits=deposits.address,
             paid_at=settings.paid_at,
             account=own,

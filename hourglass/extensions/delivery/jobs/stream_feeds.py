@@ -9,7 +9,8 @@ bounds allow.
 
 A single stream can cause an update in every block for days. A node therefore sends an update only if the creator's gas
 deposit reimburses it, or if the node's `feeds_of` allowlist has the creator. It waits for the deposit's interval to
-end, and uses the interval's second call only for a halt or for a key that another relayer has passed over.
+end, and uses the interval's second call only for a halt or for a key that another relayer has passed over. If the
+deposit's limits keep out a large move, a halt or the end of a halt, the feed's reserve pays for that update at once.
 """
 
 from collections import Counter
@@ -25,6 +26,8 @@ from aggregator.session_driver import SendCall
 from aggregator.stream_tables import FeedTerms, StreamTables
 from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.work.base import Work
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced
@@ -33,8 +36,10 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import (
     GasReservations,
+    Offer,
     ReimbursedFeedUpdate,
     Reimbursements,
+    UrgentFeedUpdate,
 )
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
 from hourglass.extensions.delivery.contracts.stream_feed import (
@@ -47,6 +52,7 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
     read_prices,
     read_table_limits,
 )
+from hourglass.extensions.delivery.jobs.halt_funds import HaltFunds
 from hourglass.extensions.delivery.jobs.tracked_feed import (
     MAX_VALUE_AGE_S,
     Decline,
@@ -79,6 +85,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     creators: frozenset[Address]
     """The allowlist of workflow creators whose feed updates this node pays for."""
     reimbursements: Reimbursements
+    funds: HaltFunds | None = None
     tables: StreamTables = field(default_factory=StreamTables)
     feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     _reservations: GasReservations = field(default_factory=GasReservations)
@@ -144,14 +151,13 @@ class StreamFeedWork(Work[TrackedFeed]):
         declined = await self._refresh_feed(tracked)
         due = tracked.sendable_keys()
         tracked.take_second_call(due, self.now)
-        if (
-            tracked.consumer is not None
-            and due
-            and self._should_update(tracked, before)
-            and self.now >= tracked.paid_from
-            and not self.stopping.is_set()
-        ):
-            declined = await self._send_feed_update(tracked, tracked.consumer, due)
+        if tracked.consumer is not None and due and not self.stopping.is_set():
+            if self._should_update(tracked, before):
+                declined = await self._update_feed(tracked, tracked.consumer)
+            elif tracked.keys_for_reserve():
+                tracked.paid_from = self.now
+        if self.funds is not None and tracked.offer.account is not None and tracked.offer.reserve.size:
+            tracked.can_afford_halt = await self.funds.suffice(tracked.offer.account)
         tracked.declined = declined
         if declined and declined.detail != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined.detail, **self.log_fields(tracked))
@@ -196,7 +202,9 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             if tracked.value.creator not in self.creators:
                 tracked.paid_from = self.now + tracked.offer.wait_s
-                declined = _decline_unpaid(tracked, tracked.offer.refusal)
+                # A funded feed is read even while its deposit refuses, because the reserve may have to pay.
+                if tracked.offer.account is None:
+                    declined = _decline_unpaid(tracked, tracked.offer.refusal)
         if tracked.consumer is not None and not declined:
             found = await self._read_prices(tracked, tracked.consumer.account)
             if found.payload_hash == payload_hash:
@@ -230,7 +238,7 @@ class StreamFeedWork(Work[TrackedFeed]):
             and other.value.creator == tracked.value.creator
             and other.value.proof.version > tracked.value.proof.version
             and other.found is not None
-            and not other.progress.error
+            and (not other.progress.error or (other.is_unpaid and other.offer.refusal))
             and self.now <= other.certified_at + other.value.interval_s + MAX_VALUE_AGE_S
         ]
         if not later:
@@ -249,40 +257,93 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.bound_of = feed
         return found
 
-    async def _send_feed_update(
-        self, tracked: TrackedFeed, feed: Consumer, due: list[bytes]
-    ) -> Decline | None:
-        """Send the latest values of as many due keys as fit in one transaction.
+    async def _update_feed(self, tracked: TrackedFeed, feed: Consumer) -> Decline | None:
+        """Send the due values at the expense of the daily limit, the reserve or this node, in that order.
 
-        Returns the reason why nobody would pay for it, or None once it is mined.
+        Returns the reason why nobody would pay, or None if the update is mined or waits for the deposit's interval.
         """
+        offer, is_allowlisted = tracked.offer, tracked.value.creator in self.creators
+        refusal, unpaid = offer.refusal, None
+        if is_allowlisted or not (refusal or offer.wait_s):
+            unpaid, gas = await self._fit(
+                tracked, feed, tracked.sendable_keys(), None if is_allowlisted else offer
+            )
+            with self._reservations.reserve(tracked.value.creator, offer, gas) as left:
+                if not (refusal := await self._send_paid(tracked, feed, unpaid, left)):
+                    return None
+        if urgent := tracked.keys_for_reserve():
+            if not (reserve_refusal := await self._send_from_reserve(tracked, feed, urgent)):
+                tracked.paid_from = self.now
+                return None
+            refusal = f"{refusal} {reserve_refusal}".strip()
+            tracked.reserve_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
+        if is_allowlisted and unpaid is not None:
+            await self._send(tracked, build_update_call(feed.account, unpaid), unpaid)
+            return None
+        if refusal:
+            # A failed simulation is retried soon, because the cause may only be that another relayer was faster.
+            wait_s = FEED_REFRESH_INTERVAL_S if offer.refusal else FEED_RETRY_POLICY.initial_backoff_s
+            tracked.paid_from = max(tracked.paid_from, self.now + wait_s)
+        return _decline_unpaid(tracked, refusal)
+
+    async def _send_from_reserve(self, tracked: TrackedFeed, feed: Consumer, urgent: list[bytes]) -> str:
+        """Send as many urgent keys as fit in one transaction, or return the reason why the reserve would not pay."""
+        large = set(tracked.large_moves())
+        if (offer := tracked.offer.from_reserve(len(large))).refusal:
+            return offer.refusal
+        proof, _ = await self._fit(tracked, feed, urgent, offer)
+        offer = tracked.offer.from_reserve(len(large.intersection(prices_in(proof))))
+        return await self._send_paid(tracked, feed, proof, offer, is_urgent=True)
+
+    async def _fit(
+        self, tracked: TrackedFeed, feed: Consumer, due: list[bytes], offer: Offer | None
+    ) -> tuple[StreamProof, int]:
+        """Return the proof of as many due keys as fit in the feed's gas limit and the offer, and the update's gas."""
         value, due = tracked.choose_tick(due)
         # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
         # non-signers.
         certificate_gas = value.certificate_gas
-        limit, is_allowlisted = feed.gas_limit + certificate_gas, tracked.value.creator in self.creators
-        wanted = limit if is_allowlisted else tracked.offer.fitting_gas(limit)
+        limit = feed.gas_limit + certificate_gas
+        wanted = limit if offer is None else offer.fitting_gas(limit)
         proof, gas = await fit_update(self.chain, self.sender, feed.account, chosen_proof(value), due, wanted)
-        call = build_update_call(feed.account, proof)
         if gas > limit:
             detail = (
                 f"An update takes {gas:,} gas. The feed's `gas_limit` is {feed.gas_limit:,}, and its certificate may "
                 f"take {certificate_gas:,} more. Raise `gas_limit` and register the workflow again."
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
-        paid = build_call(tracked.offer.deposits, "updateFeed", value.creator, feed.account, proof.encode())
-        with self._reservations.reserve(value.creator, tracked.offer, gas) as offer:
-            if not (refusal := await self.reimbursements.refusal(offer, paid)):
-                call = ReimbursedFeedUpdate(paid.to, paid.data, is_allowlisted=is_allowlisted)
-            elif not is_allowlisted:
-                # Retry soon, because the cause may only be that another relayer was faster.
-                tracked.paid_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
-                return _decline_unpaid(tracked, refusal)
-            receipt = await self.send(call)
+        return proof, gas
+
+    async def _send_paid(
+        self,
+        tracked: TrackedFeed,
+        feed: Consumer,
+        proof: StreamProof,
+        offer: Offer,
+        *,
+        is_urgent: bool = False,
+    ) -> str:
+        """Send an update through the gas deposit, or return the reason why the deposit would not pay."""
+        creator, kind = tracked.value.creator, UrgentFeedUpdate if is_urgent else ReimbursedFeedUpdate
+        function = "updateFeedFromReserve" if is_urgent else "updateFeed"
+        paid = build_call(offer.deposits, function, creator, feed.account, proof.encode())
+        if not (refusal := await self.reimbursements.refusal(offer, paid)):
+            await self._send(
+                tracked, kind(paid.to, paid.data, is_allowlisted=creator in self.creators), proof
+            )
+        return refusal
+
+    async def _send(self, tracked: TrackedFeed, call: CallContract, proof: StreamProof) -> None:
+        receipt = await self.send(call)
         sent = prices_in(proof)
         tracked.found = tracked.found and tracked.found.after(sent)
-        log.info("updated a feed", gas_used=receipt.gas_used, values=len(sent), **self.log_fields(tracked))
-        return None
+        log.info(
+            "updated a feed",
+            gas_used=receipt.gas_used,
+            values=len(sent),
+            from_reserve=call.is_urgent,
+            **self.log_fields(tracked),
+        )
 
     def log_fields(self, tracked: TrackedFeed) -> dict[str, object]:
         """Return the log fields that identify the feed."""

@@ -7,6 +7,7 @@ from aggregator.leader_rotation import RetryState, WorkState
 from aggregator.streams import ProvenStreamValue, StreamKey
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
+from hourglass.chain.fees.gas_reserves import is_large_move
 from hourglass.extensions.delivery.contracts.reimbursement import (
     VALUE_GRACE_S,
     Offer,
@@ -76,8 +77,14 @@ class TrackedFeed:
     """The terms of the creator's gas deposit when the feed was last read."""
     paid_from: float = float("-inf")
     """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
+    reserve_from: float = float("-inf")
+    """The earliest time at which a large move ends that wait, after the reserve has refused an update."""
+    can_afford_halt: bool = True
+    """False if this node's balance or limits could not advance the gas of a halt during a gas spike."""
     declined: Decline | None = None
     """The outcome of the last complete attempt, if this node declined the update."""
+    is_served_by_others: bool = False
+    """True if another relayer sent the update that this node declined in its previous attempt."""
     waiting: WaitingUpdate | None = None
     previous: ProvenStreamValue | None = None
     """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
@@ -151,19 +158,55 @@ class TrackedFeed:
     def take_second_call(self, due: list[bytes], now: float) -> None:
         """Stop waiting for the deposit's interval if a halt is due, or if another relayer passed over a due key."""
         stored, waiting = self.stored or {}, self.waiting
+        was_updated = waiting is not None and stored.get(waiting.id, NO_PRICE) != waiting.stored
+        self.is_served_by_others = was_updated and self.declined is not None
         if not due:
             self.waiting = None
             return
-        if waiting is None or waiting.id not in due or stored.get(waiting.id, NO_PRICE) != waiting.stored:
+        if waiting is None or waiting.id not in due or was_updated:
             waiting = self.waiting = WaitingUpdate(due[0], stored.get(due[0], NO_PRICE), self.offer.paid_at)
         is_passed_over = waiting.paid_at != self.offer.paid_at
         if self.offer.has_second_call and (is_passed_over or self._has_urgent(due)):
             self.offer, self.paid_from = replace(self.offer, wait_s=0), now
 
     def can_halt_early(self, now: float) -> bool:
-        """Return True if this node waits for the deposit's interval, although a halt could take its second call."""
+        """Return True if this node waits for the deposit, although its reserve or second call could pay now."""
+        if self.reserve_from <= now < self.paid_from and self.offer.reserve.left and self.large_moves():
+            return True
         is_waiting = self.offer.wait_s > 0 and now < self.paid_from
         return is_waiting and self.offer.has_second_call and self._has_urgent(self.sendable_keys())
+
+    def large_moves(self) -> list[bytes]:
+        """Return the due IDs whose move the whole reserve may pay for."""
+        if not (ids := self._reserved_keys()):
+            return []
+        prices, stored = self.prices, self.stored or {}
+        return [id for id in ids if is_large_move(prices[id].price, stored.get(id, NO_PRICE).price)]
+
+    def keys_for_reserve(self) -> list[bytes]:
+        """Return the IDs of the reserve's next update: the large moves, or else the other halts and their ends."""
+        changing = frozenset() if self.found is None else self.found.halting | self.found.halted
+        return self.large_moves() or [id for id in self._reserved_keys() if id in changing]
+
+    def _reserved_keys(self) -> list[bytes]:
+        rule, reserve = self.value.rule, self.offer.reserve
+        if rule is None or not reserve.size:
+            return []
+        due = self.sendable_keys()
+        return replace(rule, keys=reserve.keys).select(due) if self.value.is_keyed else due
+
+    @property
+    def needs_reserve(self) -> bool:
+        """True if this node updates the feed, and the feed has positive prices that a crash should halt."""
+        return self.found is not None and self.bound is not None and not self.bound.allows_non_positive
+
+    @property
+    def is_reserve_low(self) -> bool:
+        """True if the creator has a gas deposit for this feed, whose reserve could not pay for a halt in a spike."""
+        rule, account = self.value.rule, self.offer.account
+        if rule is None or account is None or not account.per_day or not self.needs_reserve:
+            return False
+        return self.offer.reserve.is_low(rule.keys, account.max_gas_price)
 
     def _has_urgent(self, due: list[bytes]) -> bool:
         return bool(due) and self._is_urgent(due[0], self.prices[due[0]], self.stored or {})
@@ -218,7 +261,7 @@ class TrackedFeed:
 
     @property
     def is_unpaid(self) -> bool:
-        """True if the creator has a gas deposit for this feed, but its balance or limits keep an update out."""
+        """True if the creator has a gas deposit for this feed, but its balance or limits keep a due update out."""
         declined = self.declined if self.progress.state is WorkState.DECLINED else None
         return self.offer.account is not None and declined is not None and declined.is_unpaid
 

@@ -20,6 +20,7 @@ from hourglass.chain.calls import FeeQuote, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasTarget
+from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.spending import Budget, SpendingLimits
@@ -34,7 +35,7 @@ from hourglass.extensions.delivery.sponsorship import classify_delivery_sponsor
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
-from hourglass.workflow.feed_updates import decode_price
+from hourglass.workflow.feed_updates import TimedPrice, decode_price
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from hourglass.workflow.streams import StreamFormat, StreamValue
 
@@ -464,3 +465,80 @@ def test_the_status_of_a_feed_that_rejects_its_table_names_the_remedy(
         assert status["error"].endswith(remedy.value)
 
     run_simulated(main, 0)
+
+
+@dataclass
+class Spike(Scene):
+    """A feed at 100,000 whose deposit pays only from its reserve."""
+
+    creator: Address = STRANGER
+    chain: FeedChain = field(
+        default_factory=lambda: FeedChain(latest=TimedPrice(100_000, 1), allowed=range(91_000, 110_000))
+    )
+    reserve_left: int = 10**18
+    reads: int = 0
+
+    async def offer(self, *_: object, **__: object) -> Offer:
+        self.reads += 1
+        return Offer(
+            "Gas is too expensive.", account=GasAccount(), reserve=GasReserve(10**18, self.reserve_left)
+        )
+
+
+@pytest.mark.parametrize(("turn", "delay_s"), [(0, 0), (1, 6)])
+def test_a_crash_does_not_wait_for_the_retry_of_a_declined_update(turn: int, delay_s: int) -> None:
+    scene = Spike()
+    del scene.works[:turn]
+    play(scene, lambda: scene.stream(*[99_000] * 90, *[50_000] * 90))
+    ((sender, time),) = scene.updates
+    assert (sender, scene.reimbursed, scene.told["state"]) == (turn, [True], "halted")
+    assert 91 <= time <= 91 + delay_s
+
+
+def test_a_backup_that_restarts_after_the_crash_halts_the_feed() -> None:
+    scene = Spike()
+    del scene.works[0]
+    play(scene, lambda: scene.stream(*[50_000] * 15))
+    assert scene.chain.rejected_at
+
+
+@pytest.mark.parametrize(("price", "reserve_left"), [(99_000, 10**18), (50_000, 0)])
+def test_a_declined_update_is_reported_without_a_gap_and_retried_each_minute(
+    price: int, reserve_left: int
+) -> None:
+    scene = Spike(reserve_left=reserve_left, second=1)
+
+    async def story() -> None:
+        await scene.stream(*[price] * 15)
+        scene.reads = 0
+        for _ in range(180):
+            await scene.stream(price)
+            assert all(work.feeds[KEY].is_unpaid for work in scene.works)
+
+    play(scene, story)
+    assert not scene.updates
+    assert scene.reads <= 3 * len(scene.works)
+
+
+def test_a_superseded_version_is_not_reported_as_unpaid() -> None:
+    scene = Spike()
+    play(scene, lambda: scene.stream_two_versions(99_000, 98_000, 150))
+    assert [feed.value.proof.version for feed in scene.works[0].feeds.values() if feed.is_unpaid] == [2]
+
+
+def test_a_feed_that_another_relayer_keeps_current_is_not_reported_as_unpaid() -> None:
+    scene = Spike()
+
+    def unpaid() -> float:
+        (family,) = (each for each in feed_metric_families(scene.works[:1]) if each.name.endswith("unpaid"))
+        return family.samples[0].value
+
+    async def story() -> None:
+        for price in range(99_000, 94_000, -1_000):
+            await scene.stream(*[price] * 25)
+            scene.chain.store(TimedPrice(price, scene.second))
+        assert not unpaid()
+        await scene.stream(*[94_000] * 125)
+        assert unpaid()
+
+    play(scene, story)

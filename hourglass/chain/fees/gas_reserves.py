@@ -1,0 +1,69 @@
+"""The rules and sizes of the reserves from which `GasDeposits` pays for a feed's urgent updates."""
+
+from dataclasses import dataclass
+
+from hourglass.chain.transactions.pricing import refunded_tip
+from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI
+
+COST_MARGIN_PERCENT = 25
+"""The margin that a deposit needs on top of a call's estimated cost, for a rising base fee and L1 data fees."""
+LARGE_MOVE_DIVISOR = 10
+"""`UrgentUpdates.LARGE_MOVE_DIVISOR`: a move is large if it exceeds a tenth of the lower price."""
+SPIKE_BASE_FEE_WEI = 500 * WEI_PER_GWEI
+SPIKE_FACTOR = 25
+"""A spike's base fee as a multiple of a deposit's gas price cap. A low cap marks a cheap chain, such as a rollup."""
+HALT_GAS = 375_000
+"""An allowance for one urgent update with EigenLayer's verifier and BLS keys."""
+KEY_GAS = 60_000
+"""An allowance for each further key, with its part of the further transactions that many keys need."""
+DEFAULT_RESERVE_WEI = 2 * WEI_PER_ETHER
+"""Pays for ten urgent updates in a spike. A gradual fall by half takes seven."""
+DEFAULT_RESERVE_PER_KEY_WEI = 8 * WEI_PER_ETHER // 100
+"""Lets each half of a keyed feed's reserve pay for a crash of all keys."""
+
+
+@dataclass(frozen=True, slots=True)
+class GasReserve:
+    """The part of a deposit that only one feed's urgent updates may spend. Amounts are in wei."""
+
+    size: int = 0
+    left: int = 0
+    """The amount that the reserve can still pay today."""
+    all_reserves: int = 0
+    """The total size of the sponsor's reserves, which ordinary calls cannot spend."""
+    keys: frozenset[bytes] = frozenset()
+    """The hash prefixes of the keys that the reserve pays for, as in `UpdateRule.keys`."""
+    is_set: bool = False
+    """True if the sponsor has chosen the size, which may be zero."""
+
+    def allowance(self, large_moves: int) -> int:
+        """Return the most that the contract pays for an urgent update with this many large moves."""
+        half = self.size // 2
+        return min(self.left, max(0, self.left - half) + half * large_moves // max(1, len(self.keys)))
+
+    def is_low(self, keys: frozenset[bytes], max_gas_price: int) -> bool:
+        """Return True if the reserve could not halt these keys in a spike, unless the sponsor wants no reserve."""
+        if self.is_set and not self.size:
+            return False
+        return not keys <= self.keys or self.left < halt_cost_wei(len(keys), max_gas_price)
+
+
+def is_large_move(new: int, served: int) -> bool:
+    """Return True if the whole reserve may pay for this change of a served price."""
+    return served > 0 and abs(new - served) * LARGE_MOVE_DIVISOR > min(new, served)
+
+
+def spike_base_fee_wei(max_gas_price: int) -> int:
+    """Return the base fee by which warnings and alerts judge a deposit with this gas price cap."""
+    return min(SPIKE_BASE_FEE_WEI, SPIKE_FACTOR * max_gas_price) or SPIKE_BASE_FEE_WEI
+
+
+def halt_cost_wei(key_count: int, max_gas_price: int) -> int:
+    """Return what a reserve must hold for aggregators to halt all of a feed's keys in a spike."""
+    gas, base_fee = HALT_GAS + KEY_GAS * max(0, key_count - 1), spike_base_fee_wei(max_gas_price)
+    return gas * (base_fee + refunded_tip(base_fee)) * (100 + COST_MARGIN_PERCENT) // 100
+
+
+def default_reserve_wei(spare_wei: int, key_count: int) -> int:
+    """Return the initial size of a reserve that may take at most `spare_wei` of the deposit."""
+    return max(0, min(spare_wei, DEFAULT_RESERVE_WEI + DEFAULT_RESERVE_PER_KEY_WEI * max(0, key_count - 1)))
