@@ -14,6 +14,8 @@ SPIKE_FACTOR = 25
 """A spike's base fee as a multiple of a deposit's gas price cap. A low cap marks a cheap chain, such as a rollup."""
 HALT_GAS = 375_000
 """An allowance for one urgent update with EigenLayer's verifier and BLS keys."""
+HALT_BALANCE_WEI = 3 * WEI_PER_ETHER // 10
+"""The balance with which a relayer can advance that gas in a spike, at its transaction's gas limit and maximum fee."""
 KEY_GAS = 60_000
 """An allowance for each further key, with its part of the further transactions that many keys need."""
 DEFAULT_RESERVE_WEI = 2 * WEI_PER_ETHER

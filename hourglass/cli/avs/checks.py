@@ -9,6 +9,7 @@ from hourglass.avs.preflight import check_applicable
 from hourglass.avs.steps import make_plan
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.gas_reserves import HALT_BALANCE_WEI
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.avs.feed_checks import check_feed_tables
 from hourglass.cli.avs.outputs import network_settings
@@ -158,6 +159,8 @@ async def _check_funds(deployment: AvsDeployment, source: EvmChain) -> AsyncIter
             verdict = fails if is_halted and role == "aggregator" else warns
             yield verdict(seen, Reason.INSUFFICIENT_FUNDS, "Send ether to the account.", about)
         if not low:
-            yield passes(
-                f"Each account that pays gas has {ETHER.format_amount(LOW_BALANCE_WEI)} or more.", about=about
-            )
+            seen = f"Each account that pays gas has {ETHER.format_amount(LOW_BALANCE_WEI)} or more."
+            # This is no warning, because the AVS may serve no feed. Aggregators that do serve one raise an alert.
+            if site is deployment.source and any(balances[each] < HALT_BALANCE_WEI for each in aggregators):
+                seen += f" To halt a feed in a gas spike, an aggregator needs {ETHER.format_amount(HALT_BALANCE_WEI)}."
+            yield passes(seen, about=about)

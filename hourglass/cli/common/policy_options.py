@@ -47,7 +47,8 @@ MaxChangeOption = Annotated[
     str | None,
     typer.Option(
         metavar="PERCENT/DURATION",
-        help="With --policy: the largest move of the price per period, such as 10%/1h. Default: no limit.",
+        help="With --policy: the largest move of the price per period, such as 10%/1h. A larger move halts the "
+        "feed, which also blocks liquidations: at 10%, for up to 8 periods after a fall by half. Default: no limit.",
     ),
 ]
 StaleAfterOption = Annotated[

@@ -11,7 +11,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules
-from hourglass.operations.feeds.bounds import Bounds
+from hourglass.operations.feeds.bounds import Bounds, recovery_time_s
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.workflow.identifiers import Address
 
@@ -45,6 +45,15 @@ def bound_terms(bounds: Bounds) -> list[Term]:
         Term("max_age", "maxAge", max_age_s, exact_duration(max_age_s) if max_age_s else ""),
         Term("allow_non_positive", "allowNonPositive", allows_non_positive, str(allows_non_positive).lower()),
     ]
+
+
+def describe_halts(terms: Sequence[Term]) -> str:
+    """Return a sentence on what a feed's bound on change costs its readers, or "" if it has none."""
+    values = {term.view: term.value for term in terms}
+    if not values.get("maxChange"):
+        return ""
+    recovery = exact_duration(recovery_time_s(values["maxChange"], values["changePeriod"]))
+    return f"A move beyond max_change halts the feed and blocks liquidations for up to {recovery} after a fall by half."
 
 
 def describe_terms(terms: Sequence[Term]) -> str:

@@ -1,10 +1,12 @@
 """Validates the bounds within which a feed with a trust policy accepts prices."""
 
+import math
 from dataclasses import dataclass
 
 from hourglass.errors import DefinitionError
 from hourglass.operations.arguments import parse_duration_option
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.feed_updates import FULL_BPS
 from hourglass.workflow.phase_arguments import Duration, parse_threshold
 
 MAX_SECONDS = 2**32 - 1
@@ -31,6 +33,11 @@ class BoundOptions:
             )
         stale_s = 0 if self.stale_after is None else parse_period(self.stale_after, "--stale-after")
         return max_age_s, stale_s, change, period_s, self.allows_non_positive
+
+
+def recovery_time_s(change_bps: int, period_s: int) -> int:
+    """Return the longest time for which a bound on change halts a feed after a fall by half."""
+    return period_s * math.ceil(math.log(2) / math.log(1 + change_bps / FULL_BPS))
 
 
 def parse_period(text: Duration, option: str) -> int:
