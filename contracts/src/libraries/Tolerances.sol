@@ -35,7 +35,7 @@ library Tolerances {
         if (!hasAny) return "";
     }
 
-    /// @dev A keyed stream's marker is not skipped, because a keyed stream cannot have a tolerance.
+    /// @dev A keyed stream's marker is not skipped, because its tolerance precedes that marker.
     function _skipStreamMarkers(bytes memory data) private pure returns (uint256 offset) {
         offset = _skip(data, CONTINUOUS_NAME, "keep=latest ");
         if (offset == CONTINUOUS_NAME) return offset;
