@@ -45,6 +45,7 @@ class Scene:
     values: list[dict[str, int] | None] = field(default_factory=lambda: [{"BTC": 1, HOSTILE: 2}] * 5)
     """What each operator's source returns. None hangs."""
     interval_s: int = 1
+    tolerance: str | None = None
     network: DistantNetwork = field(init=False)
     node: AggregatorNode = field(init=False)
     agents: list[AgentNode] = field(default_factory=list)
@@ -56,7 +57,12 @@ class Scene:
         perps = Workflow("perps" if self.serves or operator < 0 else "other")
 
         @perps.continuous(
-            operator_set=1, threshold="66.67%", timeout="7d", interval=self.interval_s, keep="latest"
+            operator_set=1,
+            threshold="66.67%",
+            timeout="7d",
+            interval=self.interval_s,
+            keep="latest",
+            tolerance=self.tolerance,
         )
         async def prices(ctx: Context) -> dict[str, int]:
             while (values := self.values[operator]) is None:
@@ -263,6 +269,29 @@ def test_a_stale_key_is_explained_and_its_name_stays_text(run: Run) -> None:
         assert scene.text == ""
 
     run(script)
+
+
+@pytest.mark.slow
+def test_a_disputed_key_raises_an_alert_that_names_the_cause(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        assert await scene.alerts_after(25) == {"HourglassStreamKeyStale"}
+        (key,) = scene.health["stale_keys"]
+        assert (scene.health["state"], key["key"]) == ("running", HOSTILE)
+        assert set(key["dispute"]["distant"]) == {str(agent.identity.operator) for agent in scene.agents[:2]}
+        assert (
+            "range from 1 to 5000, and only 60 % of the stake is within 1% of the median 5000" in scene.text
+        )
+        assert scene.text.isprintable()
+        public = json.dumps(
+            [dict(each.annotations) for group in scene.groups for each in group.alerts.values()]
+        )
+        assert "tolerance" in public
+        assert "img" not in public
+        scene.values[0] = scene.values[-1]
+        await asyncio.sleep(2)
+        assert scene.text == ""
+
+    run(script, tolerance="1%", values=[{"BTC": 1, HOSTILE: price} for price in (1, 1, 5_000, 5_000, 5_000)])
 
 
 def test_a_retired_key_is_forgotten(run: Run) -> None:

@@ -1,0 +1,154 @@
+"""Keyed streams with a tolerance on production nodes, with Byzantine operators that respond first."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+import pytest
+from simulation.injected.stage import Stage
+from simulation.test_replay import running
+from simulation.unequal_network import Chooser, first_round_of, propose_first, unequal_network
+from simulation.virtual_http import on_virtual_time_with_http
+from waiting import on_virtual_time
+
+from hourglass import Context, Workflow
+from hourglass.cli.executions.recorder import record
+from hourglass.devtools.bench.distant_network import BLOCK_S
+from hourglass.replay.findings import ReplayVerdict
+from hourglass.replay.new_code import rerun
+from hourglass.testing.fakes.bus import MemoryBus
+from hourglass.testing.handlers import agreed
+from hourglass.testing.network import memory_network
+from hourglass.testing.node_files import new_account
+from hourglass.testing.virtual_time import run_simulated
+
+STAKES = {33: (33, 17, 17, 17, 16), 34: (34, 17, 16, 17, 16), 60: (60, 10, 10, 10, 10)}
+TRUE = {"ETH": 5_000, "BTC": 9}
+TICKS = range(3, 7)
+Prices = dict[str, int] | Callable[[int], dict[str, int]]
+
+
+def markets(prices: Prices, delay_s: float = 0, **options: Any) -> Workflow:
+    workflow = Workflow("markets")
+    terms = {"timeout": "1d", "interval": 1, "tolerance": "1%"} | options
+
+    @workflow.continuous(operator_set=1, threshold="66.67%", keep="latest", **terms)
+    async def values(ctx: Context) -> dict[str, int]:
+        await asyncio.sleep(delay_s)
+        return prices(ctx.tick) if callable(prices) else prices
+
+    return workflow
+
+
+def racing(false: Prices, true: Prices = TRUE, late_s: float = 0.65, **options: Any) -> list[Workflow]:
+    """Return the workflows of a Byzantine operator, two prompt honest operators and two late ones."""
+    return [markets(false, **options), *(markets(true, s, **options) for s in (0, 0, late_s, late_s))]
+
+
+class Served(NamedTuple):
+    values: dict[str, int]
+    delay_s: float
+    has_honest_leader: bool
+
+
+def serve(
+    workflows: Sequence[Workflow], share: int, collude: Chooser | None = None, interval_s: int = 1
+) -> list[Served]:
+    """Return the consecutive `TICKS` as the honest aggregator serves them. `collude` adds a Byzantine aggregator."""
+
+    async def main() -> list[Served]:
+        second, served = collude and new_account(), {}
+        async with unequal_network(workflows, STAKES[share], second) as network:
+
+            def note(_: object, value: Any) -> None:
+                proof = value.proof
+                values = dict(zip(proof.tree.keys.names, proof.tree.values, strict=True))
+                is_honest = not second or first_round_of(network, second, proof.tick) == 1
+                served[proof.tick] = Served(values, network.now - value.time, is_honest)
+
+            attack = second and asyncio.create_task(propose_first(network, second, collude))
+            await asyncio.sleep(BLOCK_S + 0.5)
+            network.streams.certified.connect(note)
+            await asyncio.sleep(TICKS.stop * interval_s)
+            if attack:
+                attack.cancel()
+        return [served[tick] for tick in TICKS]
+
+    return run_simulated(main, 0)
+
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("share", [34, 60])
+@pytest.mark.parametrize("collude", [None, {3: {}}.get], ids=["honest aggregator", "colluding aggregator"])
+def test_stake_below_the_threshold_certifies_no_keyed_value_outside_the_tolerance(
+    share: int, collude: Chooser | None
+) -> None:
+    false = {"far": 1, "below": 4_949, "above": 5_051, "edge": 5_050, "true": 5_000}
+    for tick in serve(racing(false | {"invented": 1}, dict.fromkeys(false, 5_000)), share, collude):
+        assert tick.values.keys() >= {"edge", "true"}
+        assert all(abs(value - 5_000) <= 50 for value in tick.values.values())
+
+
+def test_without_a_tolerance_the_same_attack_succeeds() -> None:
+    assert [tick.values["ETH"] for tick in serve(racing({"ETH": 1}, tolerance=None), 34)] == [1] * len(TICKS)
+
+
+@pytest.mark.parametrize(("interval_s", "late_s"), [(1, 0.65), (6, 4)])
+def test_less_than_a_third_drops_no_key_although_honest_operators_are_late(
+    interval_s: int, late_s: float
+) -> None:
+    def false(tick: int) -> dict[str, int]:
+        return {4: TRUE | {"ETH": 1}, 5: {"BTC": 9}, 6: {"invented": 1}}.get(tick, TRUE)
+
+    ticks = serve(racing(false, late_s=late_s, interval=interval_s), 33, interval_s=interval_s)
+    assert [tick.values for tick in ticks] == [TRUE] * len(TICKS)
+    assert ticks[0].delay_s < late_s, "a tick with all of its keys does not wait"
+    assert max(tick.delay_s for tick in ticks) < interval_s
+
+
+def test_a_colluding_backup_drops_no_key_while_the_leader_waits() -> None:
+    for tick in serve(racing(TRUE | {"ETH": 1}), 33, {3: {}}.get):
+        assert tick.values == (TRUE if tick.has_honest_leader else {"BTC": 9})
+
+
+@pytest.mark.parametrize(("interval_s", "late_s", "limit_s"), [(1, 0.95, 1), (30, 20, 11)])
+def test_an_operator_that_a_key_needs_delays_the_others_only_within_the_interval(
+    interval_s: int, late_s: float, limit_s: float
+) -> None:
+    observed = [(TRUE, late_s), (TRUE | {"ETH": 1}, 0), *[(TRUE, 0)] * 3]
+    for tick in serve([markets(*each, interval=interval_s) for each in observed], 33, interval_s=interval_s):
+        assert tick.values == {"BTC": 9}
+        assert 0.8 * limit_s < tick.delay_s < limit_s
+
+
+def test_a_thousand_keys_a_second_survive_a_lie_about_each() -> None:
+    true = {f"T{number}": 5_000 + number for number in range(1_000)}
+    assert [tick.values for tick in serve(racing(dict.fromkeys(true, 1), true), 33)] == [true] * len(TICKS)
+
+
+@on_virtual_time
+async def test_the_test_kit_and_replay_apply_the_tolerance() -> None:
+    stakes = [33, 22, 23, 22]
+    observed = [{"pulled": price, "disputed": 10**n} for n, price in enumerate((1, 4_960, 5_000, 5_040))]
+    built = [markets(prices, interval=20, timeout=80) for prices in observed]
+    (phase,) = built[0].phases
+    assert agreed(phase, zip(observed, stakes, strict=True)) == {"pulled": 5_000}
+    async with memory_network(built[0], stakes, others=dict(enumerate(built))) as network:
+        execution = await network.execute()
+        assert await network.streamed(execution, phase) == {"pulled": 5_000}
+        recording = await record(network.chain, MemoryBus(network.hub), execution)
+    results = await rerun(recording, built[0], running(built[0], recording))
+    assert [result.verdict for result in results] == [ReplayVerdict.EXACT]
+
+
+@on_virtual_time_with_http
+async def test_why_explains_a_tick_whose_keys_are_all_disputed() -> None:
+    built = [markets({"ETH": price}, interval=6) for price in (4_800, 5_000, 5_200)]
+    async with memory_network(built[0], [1] * 3, others=dict(enumerate(built))) as network:
+        execution = await network.execute()
+        await asyncio.sleep(2)
+        network.ledger.advance(7)  # A stream is explained by its ended ticks.
+        answer = await Stage(network).until(execution, lambda answer: "spread" in answer.sentence)
+    assert "key 'ETH' range from 4,800 to 5,200" in answer.sentence
