@@ -60,7 +60,8 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
         assert re.search(r"answer +5001\.00", feed)
         assert re.search(r"guard state +running", feed)
         deposit = reader.output_of("hourglass gas show", f"--chain {chain}")
-        assert Decimal("2.99") < ether(deposit, "balance") < Decimal(3)
+        assert Decimal("4.99") < ether(deposit, "balance") < Decimal(5)
+        assert "2 ETH of 2 ETH left" in deposit
     operators, aggregators = (
         [one.name for one in reader.terminals[role]] for role in ("operator", "aggregator")
     )

@@ -167,7 +167,7 @@ async def test_a_falling_market_leaves_the_gas_to_end_the_old_price(service: Ser
     with pytest.raises(ConfigError, match="leaves nothing"):
         await service.command(f"gas cover {relayer.feed.address} --reserve 1")
     shown = await service.command(f"gas cover {relayer.feed.address} --reserve 0.25")
-    assert shown["reserves"] == [f"{relayer.feed.address}: 0.25 ether of 0.25 ether left today"]
+    assert shown["reserves"] == [f"{relayer.feed.address}: 0.25 ETH of 0.25 ETH left today"]
     await service.anvil.request("anvil_setBalance", str(RELAYER), hex(ETHER // 10))
     await relayer.certify(PRICE // 2, gwei=1)
     assert relayer.alerts == {"FeedHalted", "HaltUnaffordable"}
