@@ -4,17 +4,17 @@ pragma solidity ^0.8.30;
 import {Ownable} from "@openzeppelin/contracts/access/Ownable.sol";
 
 import {Owned} from "./Owned.sol";
+import {PhaseRecords} from "./PhaseRecords.sol";
 import {OperatorSet} from "./interfaces/ICertificateVerifier.sol";
 import {IGuard} from "./interfaces/IGuard.sol";
 import {ITrustPolicy} from "./interfaces/ITrustPolicy.sol";
 import {IWorkflowStateMachineTypes as Types} from "./interfaces/IWorkflowStateMachine.sol";
-import {StreamPlans} from "./libraries/StreamPlans.sol";
 import {Tolerances} from "./libraries/Tolerances.sol";
 
 /// @title A consumer's choice of the definitions of one workflow that it trusts
 /// @notice The first definition is trusted from deployment. A later one must meet the same rules and outlast the delay
 /// without a veto. Its predecessor then retires after the overlap, so the creator cannot fall back to old code.
-contract TrustPolicy is ITrustPolicy, Owned {
+contract TrustPolicy is ITrustPolicy, Owned, PhaseRecords {
     uint16 private constant BASIS_POINTS = 10_000;
 
     /// @inheritdoc ITrustPolicy
@@ -33,8 +33,6 @@ contract TrustPolicy is ITrustPolicy, Owned {
     bool public listsStarters;
     /// @inheritdoc ITrustPolicy
     mapping(address account => bool) public isStarter;
-    /// @inheritdoc ITrustPolicy
-    mapping(bytes32 definitionHash => mapping(uint32 phaseIndex => uint32)) public streamInterval;
 
     Rules private _rules;
 
@@ -85,7 +83,7 @@ contract TrustPolicy is ITrustPolicy, Owned {
             _allowStarter(starters[i], true);
         }
         firstDefinition = _checkedHash(first);
-        _recordIntervals(firstDefinition, first.phases);
+        _recordPhases(firstDefinition, first.phases, false);
         _schedule(firstDefinition, Tolerances.listOf(first.phases), uint64(block.timestamp));
     }
 
@@ -108,8 +106,9 @@ contract TrustPolicy is ITrustPolicy, Owned {
             revert PolicyPinned(firstDefinition, definitionHash);
         }
         if (definitionHash == _latest || definitionHash == current()) revert AlreadyProposed(definitionHash);
-        _recordIntervals(definitionHash, phases);
         _dropPending();
+        Trust storage earlier = _trust[definitionHash];
+        _recordPhases(definitionHash, phases, earlier.from != 0 || earlier.earlierUntil != 0);
         _schedule(definitionHash, _checkedTolerances(phases), uint64(block.timestamp) + _rules.delay);
     }
 
@@ -152,6 +151,11 @@ contract TrustPolicy is ITrustPolicy, Owned {
     function requireTrustedExecution(bytes32 definitionHash, address initiator) external view {
         requireTrusted(definitionHash);
         if (listsStarters && !isStarter[initiator]) revert InitiatorNotTrusted(initiator);
+    }
+
+    /// @inheritdoc ITrustPolicy
+    function streamInterval(bytes32 definitionHash, uint32 phaseIndex) external view returns (uint32) {
+        return _records[definitionHash][phaseIndex].interval;
     }
 
     /// @inheritdoc ITrustPolicy
@@ -201,7 +205,7 @@ contract TrustPolicy is ITrustPolicy, Owned {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    function _hasPending() private view returns (bool) {
+    function _hasPending() internal view override returns (bool) {
         return _trust[_latest].from > block.timestamp;
     }
 
@@ -222,6 +226,7 @@ contract TrustPolicy is ITrustPolicy, Owned {
         if (!_hasPending()) return 0;
         (dropped, _latest) = (_latest, _predecessor);
         _latestTolerances = _predecessorTolerances;
+        _dropPendingMeanings();
         _trust[dropped].from = 0;
         _trust[_latest].until = 0;
     }
@@ -262,14 +267,6 @@ contract TrustPolicy is ITrustPolicy, Owned {
         bytes memory required = requiredTolerances();
         if (required.length != 0 && msg.sender != owner() && keccak256(actual) != keccak256(required)) {
             revert TolerancesChanged(string(required), string(actual));
-        }
-    }
-
-    /// @dev The hash commits to the phases, so a recorded interval never changes.
-    function _recordIntervals(bytes32 definitionHash, Types.PhaseDefinition[] memory phases) private {
-        for (uint32 i = 0; i < phases.length; ++i) {
-            uint32 interval = StreamPlans.intervalOf(phases[i]);
-            if (interval != 0) streamInterval[definitionHash][i] = interval;
         }
     }
 

@@ -17,6 +17,9 @@ from hourglass.chain.create2 import compute_create2_address
 from hourglass.workflow.identifiers import Address
 
 PACKAGE = resources.files("hourglass.chain")
+GUARDED_FEEDS = ("GuardedPriceFeed", "GuardedStreamFeed", "KeyedFeed")
+FIRST_HALTING_RELEASE = "2766dd98"
+"""Commands keep the guarded feeds of this release and later ones, because readers have their addresses."""
 CREATED_BY_CONSTRUCTOR = {"Schedules": ("timedSchedule", "eventSchedule")}
 """Getters of the contracts that a constructor creates. Two builds may differ only in the code of those contracts."""
 
@@ -73,6 +76,15 @@ def identify_creation_code(code: bytes) -> str | None:
         (name for name in _bundled_names() if (own := load_contract(name).bytecode) and code.startswith(own)),
         None,
     )
+
+
+def in_every_build(name: str, code: bytes, since: str | None = None) -> list[bytes]:
+    """Return a bundled contract's creation code, with its arguments, in each build from the release `since` on."""
+    builds = builds_of(name)
+    if not code.startswith(current := builds[-1].contract.bytecode):
+        return [code]
+    start = 0 if since is None else builds.index(Build(name, since))
+    return [build.contract.bytecode + code.removeprefix(current) for build in builds[start:]]
 
 
 def identify_code(*runtime_codes: bytes) -> Build | None:

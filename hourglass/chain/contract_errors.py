@@ -137,6 +137,7 @@ REASONS = {
     "StartedInFuture": Reason.CERTIFICATE_REJECTED,
     # Guards and trust policies
     "GuardStopped": Reason.GUARD_STOPPED,
+    "OtherMeaning": Reason.VERSION_NOT_TRUSTED,
     "DefinitionNotTrusted": Reason.VERSION_NOT_TRUSTED,
     "StartedBeforeResume": Reason.GUARD_STOPPED,
     # The certificate verifiers

@@ -2,8 +2,10 @@
 pragma solidity ^0.8.30;
 
 import {IAggregatorV3} from "../interfaces/IAggregatorV3.sol";
+import {IGuardedDeliveries} from "../interfaces/IGuardedDeliveries.sol";
 import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
 import {BoundedPrices} from "./BoundedPrices.sol";
+import {CheckedMeaning} from "./CheckedMeaning.sol";
 import {GuardedConsumer} from "./GuardedConsumer.sol";
 import {LatestRound} from "./LatestRound.sol";
 
@@ -11,7 +13,7 @@ import {LatestRound} from "./LatestRound.sol";
 /// @notice Each round is a certified int256 result, and `updatedAt` is the execution's start time, as in PriceFeed.
 /// All reads revert while the guard is stopped, and while a result beyond the bounds has halted the feed. After a
 /// resume, earlier rounds are gone.
-contract GuardedPriceFeed is GuardedConsumer, BoundedPrices, LatestRound {
+contract GuardedPriceFeed is GuardedConsumer, BoundedPrices, CheckedMeaning, LatestRound {
     /// @notice The result is not a 32-byte integer that fits in an int192. Return an `int` from the phase.
     error NotAPrice(bytes result);
     /// @notice The feed already has a value from a phase that started later. Execute the workflow again.
@@ -42,6 +44,7 @@ contract GuardedPriceFeed is GuardedConsumer, BoundedPrices, LatestRound {
     constructor(Subscription memory subscription, Bounds memory bounds, uint8 decimals_, string memory description_)
         GuardedConsumer(subscription)
         BoundedPrices(bounds)
+        CheckedMeaning(subscription.policy)
     {
         (decimals, description) = (decimals_, description_);
     }
@@ -66,6 +69,8 @@ contract GuardedPriceFeed is GuardedConsumer, BoundedPrices, LatestRound {
     }
 
     function _actOnTrusted(CertifiedResult calldata certified) internal override {
+        bytes32 definitionHash = IGuardedDeliveries(deliveries).definitionOf(certified.workflowId);
+        _requireMeaning(definitionHash, certified.phaseIndex, decimals);
         bytes calldata result = certified.result;
         int256 answer = result.length == 32 ? int256(uint256(bytes32(result))) : int256(0);
         if (result.length != 32 || answer != int192(answer)) revert NotAPrice(result);

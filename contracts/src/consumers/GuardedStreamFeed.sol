@@ -6,13 +6,14 @@ import {ITrustPolicy} from "../interfaces/ITrustPolicy.sol";
 import {DefinitionProofs} from "../libraries/DefinitionProofs.sol";
 import {Quorum} from "../libraries/Quorum.sol";
 import {StreamProofs} from "../libraries/StreamProofs.sol";
+import {CheckedMeaning} from "./CheckedMeaning.sol";
 import {GuardedStream} from "./GuardedStream.sol";
 import {LatestRound} from "./LatestRound.sol";
 
 /// @title Pull oracle for one value, with a trust policy, a guard and bounds
 /// @notice The stream must sign its definition hash (`sign_definition=True`). The feed has Chainlink's and Pyth's read
 /// interfaces. After a value beyond its bounds, reads revert with FeedHalted until a later value is within them.
-contract GuardedStreamFeed is GuardedStream, LatestRound {
+contract GuardedStreamFeed is GuardedStream, CheckedMeaning, LatestRound {
     /// @notice The value is not a 32-byte integer that fits in an int192. Return an `int` from the phase.
     error NotAPrice(bytes value);
     /// @notice The price does not fit in the 64 bits of Pyth's format. Use `latestRoundData`.
@@ -41,7 +42,7 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
         uint8 decimals_,
         bytes32 priceId_,
         string memory description_
-    ) GuardedStream(source, limits, policy_, bounds) {
+    ) GuardedStream(source, limits, policy_, bounds) CheckedMeaning(policy_) {
         (decimals, priceId, description) = (decimals_, priceId_, description_);
     }
 
@@ -102,6 +103,7 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
         (StreamProofs.Proof calldata proof, bytes32 definitionHash) = (single.proof, single.definitionHash);
         if (proof.time <= _time || proof.time <= _rejectedAt) return;
         _requireTrusted(proof, definitionHash, resumedAt);
+        _requireMeaning(definitionHash, phaseIndex, decimals);
         if (_isTooOld(proof.time)) revert TooOld(proof.time);
         int256 answer = proof.value.length == 32 ? int256(uint256(bytes32(proof.value))) : int256(0);
         if (proof.value.length != 32 || answer != int192(answer)) revert NotAPrice(proof.value);

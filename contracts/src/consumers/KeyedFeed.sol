@@ -7,12 +7,13 @@ import {ITrustPolicy} from "../interfaces/ITrustPolicy.sol";
 import {KeyedProofs} from "../libraries/KeyedProofs.sol";
 import {Quorum} from "../libraries/Quorum.sol";
 import {StreamProofs} from "../libraries/StreamProofs.sol";
+import {CheckedMeaning} from "./CheckedMeaning.sol";
 import {GuardedStream} from "./GuardedStream.sol";
 
 /// @title Pyth-compatible pull oracle for all keys of a keyed stream, with a trust policy, a guard and bounds
 /// @notice All keys share the feed's decimals and bounds. A value beyond the bounds halts only its own key, whose reads
 /// revert until a later value is within them. KeyedFeedAdapter gives one key Chainlink's interface.
-contract KeyedFeed is GuardedStream, IPythFeeds {
+contract KeyedFeed is GuardedStream, CheckedMeaning, IPythFeeds {
     /// @notice The tick interval is zero. Pass the stream's interval in seconds.
     error NoInterval();
     /// @notice The proof's definition has another tick interval than the feed, so its tick may not be the first one.
@@ -61,7 +62,7 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
         Bounds memory bounds,
         uint8 decimals_,
         uint32 interval_
-    ) GuardedStream(source, limits, policy_, bounds) {
+    ) GuardedStream(source, limits, policy_, bounds) CheckedMeaning(policy_) {
         if (interval_ == 0) revert NoInterval();
         (decimals, interval) = (decimals_, interval_);
     }
@@ -222,6 +223,7 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
 
     function _verify(KeyedProofs.Update calldata tick, uint64 resumedAt) private {
         _requireTrusted(tick.proof, tick.definitionHash, resumedAt);
+        _requireMeaning(tick.definitionHash, phaseIndex, decimals);
         _requireTableSurvivedResume(KeyedProofs.verify(_source(), tick, _limits()), resumedAt);
     }
 

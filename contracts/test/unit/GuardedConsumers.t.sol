@@ -7,6 +7,7 @@ import {GuardChecks} from "../../src/GuardChecks.sol";
 import {RemoteDeliveries} from "../../src/RemoteDeliveries.sol";
 import {Reports} from "../../src/Reports.sol";
 import {BoundedPrices} from "../../src/consumers/BoundedPrices.sol";
+import {CheckedMeaning} from "../../src/consumers/CheckedMeaning.sol";
 import {GuardedConsumer} from "../../src/consumers/GuardedConsumer.sol";
 import {GuardedPriceFeed} from "../../src/consumers/GuardedPriceFeed.sol";
 import {LatestRound} from "../../src/consumers/LatestRound.sol";
@@ -62,6 +63,16 @@ contract GuardedConsumersTest is Trusting {
         setUpTrust();
         workflowId = registered(release(1));
         _deploy();
+    }
+
+    function test_anotherMeaning_isRefusedOnBothChains() external {
+        uint256 decimals = GuardedPriceFeed(here).decimals();
+        _switchTo("price", decimals);
+        _bothAccept(100);
+        _switchTo("price", decimals + 1);
+        _bothRefuse(101, CheckedMeaning.OtherMeaning.selector);
+        _switchTo("rate", decimals);
+        _bothRefuse(101, CheckedMeaning.OtherMeaning.selector);
     }
 
     // ── A stolen creator key ─────────────────────────────────────────────────────────────────────────
@@ -333,6 +344,14 @@ contract GuardedConsumersTest is Trusting {
         bytes memory arguments = abi.encode(HOME, reports, table, false, five, TWO_THIRDS, limits(), guard);
         remote = RemoteDeliveries(deployed("GuardedRemoteDeliveries", arguments));
         (here, there) = (deployFeed(_subscription(address(deliveries))), deployFeed(_subscription(address(remote))));
+    }
+
+    function _switchTo(string memory name, uint256 decimals) private {
+        Types.PhaseDefinition[] memory phases = release(1);
+        (phases[0].name, phases[0].metadata) = (name, abi.encodePacked(hex"ff", "scale=1e", vm.toString(decimals), " "));
+        policy.propose(NAME, phases, noOptions, 0);
+        skip(DELAY);
+        workflowId = registered(phases);
     }
 
     function _refusesReporters(OperatorSet memory set, uint16 threshold, uint256 stake, bytes4 why) private {

@@ -416,7 +416,7 @@ contract KeyedFeedTest is Trusting {
         (uint256 first, uint256 firstOwn) = _gasOf("1 key", NOW + 1, 1);
         (, uint256 elevenOwn) = _gasOf("11 keys", NOW + 2, 11);
         vm.assertTrue(first < 270_000, "the first key, on the local verifier");
-        vm.assertTrue(firstOwn + EIGENLAYER_VERIFIER_GAS <= 263_000, "the first key, on EigenLayer's verifier");
+        vm.assertTrue(firstOwn + EIGENLAYER_VERIFIER_GAS <= 267_000, "the first key, on EigenLayer's verifier");
         vm.assertTrue((elevenOwn - firstOwn) / 10 <= 23_000, "each further key");
     }
 

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from hourglass.chain import decoding
-from hourglass.chain.builds import identify_deployment
+from hourglass.chain.builds import GUARDED_FEEDS, identify_deployment
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
@@ -22,6 +22,7 @@ from hourglass.cli.doctor.released_contracts import (
     NO_TABLE_AGE,
     OLD_STATE_MACHINE,
     PADDED_RELAYS,
+    UNCHECKED_MEANING,
     Flaw,
     known_flaws,
 )
@@ -221,6 +222,13 @@ class _ContractScanner:
             build = await identify_deployment(chain, address)
             if build is None or (flaws := known_flaws(build, is_destination=is_destination)) is None:
                 self.unknown.append(place)
+            elif build.name in GUARDED_FEEDS and not await chain.view_or_none(
+                load_contract(build.name), address, "checksMeaning"
+            ):
+                # A current feed has this flaw if its policy is an earlier one.
+                (policy,) = await chain.view(build.contract, address, "policy")
+                warning = _outdated_warning(flaws or [UNCHECKED_MEANING], f"{build.name} at {place}")
+                results.append(replace(warning, seen=f"{warning.seen} Its policy is {policy}."))
             elif flaws:
                 results.append(_outdated_warning(flaws, f"{build.name} at {place}"))
             else:

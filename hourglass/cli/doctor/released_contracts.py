@@ -105,6 +105,11 @@ BLOCKED_BY_NUMBER = Flaw(
     REDEPLOY_ADVICE,
     only_on_destination=True,
 )
+UNCHECKED_MEANING = Flaw(
+    "The feed cannot check a value's phase name and decimals, so only the commands keep a release from rescaling it.",
+    "State the feed's decimals on its phase. For the check on-chain, deploy a new policy and feed: "
+    "docs/upgrade.md#state-a-feeds-decimals.",
+)
 REPLACE_PRICE_FEED = "Run `hourglass deploy price-feed` with the same policy. " + MOVE_READERS
 REPLACE_STREAM_FEED = "Run `hourglass deploy stream-feed` with the same policy. " + MOVE_READERS
 REPLACE_KEYED_FEED = (
@@ -134,10 +139,16 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS,),
     Build("Governor", "babd88a9"): (OLD_RESULTS,),
     Build("Governor", "f1ac5e8d"): (),
-    Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED),),
-    Build("GuardedStreamFeed", "dbc3f360"): (Flaw(OLD_PRICE_AND_TABLE, REPLACE_STREAM_FEED),),
+    Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED), UNCHECKED_MEANING),
+    Build("GuardedPriceFeed", "2766dd98"): (UNCHECKED_MEANING,),
+    Build("GuardedStreamFeed", "dbc3f360"): (
+        Flaw(OLD_PRICE_AND_TABLE, REPLACE_STREAM_FEED),
+        UNCHECKED_MEANING,
+    ),
+    Build("GuardedStreamFeed", "2766dd98"): (UNCHECKED_MEANING,),
     Build("GuardedTreasury", "dbc3f360"): (),
-    Build("KeyedFeed", "dbc3f360"): (Flaw(OLD_PRICE_AND_TABLE, REPLACE_KEYED_FEED),),
+    Build("KeyedFeed", "dbc3f360"): (Flaw(OLD_PRICE_AND_TABLE, REPLACE_KEYED_FEED), UNCHECKED_MEANING),
+    Build("KeyedFeed", "2766dd98"): (UNCHECKED_MEANING,),
     Build("LoadPricer", "babd88a9"): (MOMENTARY_LOAD,),
     Build("LocalAllocationManager", "dbc3f360"): (),
     Build("LocalAllocationManager", "2766dd98"): (),
@@ -165,6 +176,7 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("TriggerConditions", "570094b"): (),
     Build("TriggerConditions", "babd88a9"): (),
     Build("TrustPolicy", "dbc3f360"): (),
+    Build("TrustPolicy", "2766dd98"): (),
     Build("WorkflowRegistry", "570094b"): (OLD_STATE_MACHINE,),
     Build("WorkflowRegistry", "babd88a9"): (OLD_STATE_MACHINE,),
     Build("WorkflowRegistry", "f1ac5e8d"): (OLD_STATE_MACHINE,),
