@@ -9,6 +9,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.client.execution import resolve_phase_index
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import ConsumerDeployer
+from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
 from hourglass.operations.feeds.policy import PolicyTerms, deploy_trust_policy
 from hourglass.operations.feeds.site import DeployedContract, open_site
 from hourglass.operations.feeds.stream_feeds import (
@@ -193,7 +194,7 @@ class ServiceMethods(ABC):
         *,
         policy: str | Address,
         payload: bytes | Struct = b"",
-        decimals: int = 8,
+        decimals: int = DEFAULT_DECIMALS,
         description: str = "",
         max_change: str | None = None,
         max_age: Duration | None = None,
@@ -215,7 +216,7 @@ class ServiceMethods(ABC):
             phase: The phase whose values the feed accepts.
             policy: The address of a trust policy for this workflow on the feed's chain, as from `deploy_policy`.
             payload: The only payload whose executions the feed accepts.
-            decimals: The number of decimals in the value.
+            decimals: The number of decimals in the value, if the phase states none.
             description: The feed's description, such as "ETH / USD". Defaults to the workflow's name. A keyed feed has
                 none.
             max_change: The largest move of the price per period, such as "10%/1h". By default, there is no limit.

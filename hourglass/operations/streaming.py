@@ -25,6 +25,7 @@ from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
+from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
 from hourglass.workflow.keyed.keys import parse_chosen_keys
@@ -346,6 +347,7 @@ async def verified_proofs(
                 if latest.failure is not None:
                     raise latest.failure
                 if latest.proof is not None:
+                    readers.require_same_decimals(latest.proof.version)
                     yield latest.proof
         finally:
             await readers.close()
@@ -367,6 +369,19 @@ class _Readers:
     _by_version: dict[int, list["asyncio.Task[None]"]] = field(default_factory=dict)
     _held: dict[object, StreamProof] = field(default_factory=dict)
     """The verified proofs that are waiting for missing keys, at most one for each task."""
+    _stated: dict[int, int | None] = field(default_factory=dict)
+    """The decimals of each version in `_by_version`."""
+    _decimals: int | None = None
+    """The first decimals that a version stated."""
+
+    def require_same_decimals(self, version: int) -> None:
+        """Raise ConfigError if a version's integers have another scale than the reader expects."""
+        if (stated := self._stated.get(version)) not in (None, self._decimals):
+            raise ConfigError(
+                Reason.INVALID_CONFIG,
+                f"Version {version} changes the decimals of {self.phase_name!r} from {self._decimals} to {stated}. "
+                "Adapt the program that uses the values, and start it again.",
+            )
 
     def start(self, work: Coroutine[None, None, None]) -> "asyncio.Task[None]":
         """Start a background task. `close` stops the task. If the task fails, its exception is raised to the stream's
@@ -382,6 +397,8 @@ class _Readers:
         """Subscribe to this version on every aggregator, if it has the stream."""
         for index, phase in enumerate(registered.definition.phases):
             if phase.name == self.phase_name and phase.is_stream:
+                self._stated[registered.version] = decimals_of(phase)
+                self._decimals = decimals_of(phase) if self._decimals is None else self._decimals
                 checks = StreamVerifier(
                     self.connection.chain, registered, PhaseIndex(index), self.payload, self.max_age_s
                 )
@@ -400,6 +417,7 @@ class _Readers:
                 self.read(known := newest)
             pending = [version for version in self._by_version if version > self.latest.version]
             for version in self._by_version.keys() - {self.latest.version, *pending[-MAX_PENDING_VERSIONS:]}:
+                del self._stated[version]
                 for task in self._by_version.pop(version):
                     task.cancel()
 

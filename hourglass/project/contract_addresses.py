@@ -9,6 +9,8 @@ import json
 import os
 import stat
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from hourglass.common.keccak import keccak
@@ -113,6 +115,19 @@ def resolved_contract_addresses(chain_id: int) -> dict[Path, dict[str, Address]]
         if lookup_chain_id == chain_id:
             found.setdefault(folder, {})[name] = address
     return found
+
+
+@contextmanager
+def unrecorded_lookups() -> Iterator[None]:
+    """Forget the block's lookups afterwards, because its workflow is only inspected."""
+    returned, requested = dict(_returned_addresses), set(requested_contracts)
+    try:
+        yield
+    finally:
+        _returned_addresses.clear()
+        _returned_addresses.update(returned)
+        requested_contracts.clear()
+        requested_contracts.update(requested)
 
 
 def _record_lookup(address: Address, folder: Path, name: str, chain_id: int) -> Address:

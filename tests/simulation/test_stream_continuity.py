@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from decimal import Decimal
 from itertools import groupby, pairwise
 from typing import Any
 from unittest.mock import AsyncMock
@@ -14,6 +15,7 @@ from hourglass import Context, Workflow
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.results import read_phase_result
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.errors import ConfigError
 from hourglass.operations import running_executions, starting
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
@@ -81,6 +83,29 @@ async def test_a_reader_gets_every_second_once_through_an_upgrade_and_a_rollback
         await eventually(lambda: proofs[-1].signed.time > handed_over_at + 1, "a value after the rollback")
     assert {later.signed.time - earlier.signed.time for earlier, later in pairwise(proofs)} == {1}
     assert [code for code, _ in groupby(int.from_bytes(proof.signed.value) for proof in proofs)] == [1, 2, 1]
+
+
+@on_virtual_time
+async def test_a_reader_follows_the_adoption_of_decimals_and_stops_at_other_ones() -> None:
+    async def price(ctx: Context) -> Decimal:
+        return Decimal(5)
+
+    async def switch_to(decimals: int) -> None:
+        workflow = Workflow("ticker")
+        workflow.continuous(
+            operator_set=1, threshold="66.67%", timeout=3_600, interval=1, keep="latest", decimals=decimals
+        )(price)
+        await network.register(workflow)
+        await network.execute()
+
+    async with timed_network(ticker(500), (1,)) as network:
+        proofs = network.read_stream()
+        await switch_to(2)
+        await eventually(lambda: proofs, "a value with decimals")
+        await switch_to(3)
+        with pytest.raises(ConfigError, match="from 2 to 3"):
+            await asyncio.wait_for(network.tasks.pop("reader"), 60)
+    assert {int.from_bytes(proof.signed.value) for proof in proofs} == {500}
 
 
 @pytest.mark.parametrize("aggregator", ["aggregator-1", "aggregator-2"])

@@ -41,7 +41,7 @@ from hourglass.cli.deploy.keyed_feed import key_adapter, keyed_feed
 from hourglass.cli.deploy.other_chains import remote_deliveries, reports
 from hourglass.cli.deploy.policy import deploy_policy
 from hourglass.cli.deploy.site import select_site
-from hourglass.cli.deploy.stream_feed import stream_feed
+from hourglass.cli.deploy.stream_feed import DecimalsOption, stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
@@ -92,14 +92,7 @@ RemoteCreatorOption = Annotated[
 async def price_feed(
     context: AccountContext,
     workflow: ConsumedWorkflowArgument,
-    decimals: Annotated[
-        int,
-        typer.Option(
-            min=0,
-            max=255,
-            help="The number of decimals in the result, such as 2 for a price in cents.",
-        ),
-    ] = 8,
+    decimals: DecimalsOption = 8,
     description: FeedDescription = "",
     policy: PolicyOption = None,
     phase: PhaseOption = None,
@@ -138,6 +131,8 @@ async def price_feed(
     )
     options = _policy_options(context, on_chain, policy, phase, payload, connect, max_age_s)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
+    if policy is None:
+        decimals = await source.choose_decimals(context, decimals)
     print_deployment(
         source, deployer, await deployer.deploy_price_feed(decimals, description, bounds), "", output
     )

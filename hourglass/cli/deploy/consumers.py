@@ -8,8 +8,10 @@ from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.feeds.consumers import STARTER_GAS, ConsumerDeployer, DeployedConsumer
+from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.identifiers import Address
 
 
@@ -48,6 +50,23 @@ class ConsumedWorkflow:
                 f"The contract accepts results of type {wanted}, which no phase of {loaded.name!r} returns."
             )
         return cls(loaded.name, creator_address, workflow, tuple(phases))
+
+    async def choose_decimals(self, context: Context, given: int) -> int:
+        """Return the decimals of a feed without a policy, which accepts any phase. Raises ConfigError, ChainError."""
+        if self.spec:
+            found = {phase.decimals for phase in load_workflow(self.spec).phases if phase.name in self.phases}
+        else:
+            latest = await (await context.chain()).latest_workflow(self.creator, self.name)
+            found = set(map(decimals_of, latest.definition.phases if latest else ()))
+        stated = sorted(each for each in found if each is not None)
+        if not stated or (given is not DEFAULT_DECIMALS and found & {given, None}):
+            return given
+        if given is DEFAULT_DECIMALS and len(stated) == 1:
+            return stated[0]
+        raise invalid_config_error(
+            f"The phases of {self.name!r} state {' or '.join(map(str, stated))} decimals. Pass those of the feed's "
+            "phase with --decimals."
+        )
 
     def setup_steps(self, argument: str) -> list[str]:
         """Return the instructions for connecting the workflow to the consumer contract."""

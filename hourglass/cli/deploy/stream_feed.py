@@ -29,6 +29,7 @@ from hourglass.cli.common.policy_options import (
 from hourglass.cli.deploy.site import select_site
 from hourglass.operations.arguments import select_stream_phase
 from hourglass.operations.feeds.bounds import BoundOptions
+from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
 from hourglass.operations.feeds.stream_feeds import (
     DEFAULT_MAX_AGE_S,
     FeedOptions,
@@ -40,7 +41,21 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES
 
-DecimalsOption = Annotated[int, typer.Option(min=0, max=255, help="The number of decimals in the value.")]
+
+def _mark_default(context: typer.Context, value: int) -> int:
+    source = context.get_parameter_source("decimals")
+    return DEFAULT_DECIMALS if source is None or source.name == "DEFAULT" else value
+
+
+DecimalsOption = Annotated[
+    int,
+    typer.Option(
+        min=0,
+        max=255,
+        callback=_mark_default,
+        help="The number of decimals in the value, if the phase states none.",
+    ),
+]
 MaxAgeOption = Annotated[
     int,
     duration_option(

@@ -31,6 +31,7 @@ from hourglass.operations.streaming import chosen_keys, verified_proofs
 from hourglass.records.result_text import decode_for_display
 from hourglass.records.sources import Sources
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.decimals import decimals_of, unscale
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.keyed.tree import values_to_json
 from hourglass.workflow.phase_arguments import parse_threshold
@@ -92,7 +93,8 @@ async def stream(
 
     Values come from the aggregators, which are not trusted: the command verifies that a stake quorum signed each value.
     JSON output has one object per line, including the `proof` that a feed's `update` accepts. The proof of a keyed
-    stream covers only the keys chosen with --key.
+    stream covers only the keys chosen with --key. If the phase states `decimals`, text shows decimal numbers, and JSON
+    has the signed integers and `decimals`.
 
     Given a workflow's name, the command switches to each new version without missing a value. Given an ID, it reads
     only that version.
@@ -107,7 +109,7 @@ async def stream(
     sources = Sources(network.aggregators, read_access_token(network), network.names)
     connection = Connection(chain, None, POLL_INTERVAL_S, sources=sources)
     keys = chosen_keys(registered.definition.phases[index], key or None)
-    updates = None
+    updates, decimals = None, decimals_of(registered.definition.phases[index])
     if feed is not None:
         if keyed_plan_of(registered.definition.phases[index]) is not None and keys is None:
             raise invalid_config_error("Choose the keys to push with --key, because each costs gas.")
@@ -141,17 +143,19 @@ async def stream(
         async with aclosing(proofs) as proven:
             async for proof in proven:
                 if updates is None:
-                    _print_value(proof, keys, output)
+                    _print_value(proof, keys, output, decimals)
                 elif (sent := await updates.update_if_due(proof)) is not None:
                     submitted_keys = {value.id: keys[value.id] for value in sent.keyed} if keys else keys
-                    _print_value(sent, submitted_keys, output)
+                    _print_value(sent, submitted_keys, output, decimals)
                 if once:
                     return
 
     await run_until_signal(follow())
 
 
-def _print_value(proof: StreamProof, keys: Mapping[bytes, str] | None, output: Format) -> None:
+def _print_value(
+    proof: StreamProof, keys: Mapping[bytes, str] | None, output: Format, decimals: int | None = None
+) -> None:
     signed = proof.signed
     if output is Format.json:
         row = {
@@ -163,9 +167,11 @@ def _print_value(proof: StreamProof, keys: Mapping[bytes, str] | None, output: F
         }
         if signed.definition_hash:
             row["definition_hash"] = "0x" + signed.definition_hash.hex()
+        if decimals is not None:
+            row["decimals"] = decimals
         typer.echo(json.dumps(row))
         return
-    for text in _text_lines(proof, keys):
+    for text in _text_lines(proof, keys, decimals):
         print_wrapped(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {text}")
 
 
@@ -179,12 +185,16 @@ def _json_value(proof: StreamProof, keys: Mapping[bytes, str] | None) -> dict[st
     return {"value": value.full_text if value.number is None else str(value.number)}
 
 
-def _text_lines(proof: StreamProof, keys: Mapping[bytes, str] | None) -> list[str]:
+def _text_lines(proof: StreamProof, keys: Mapping[bytes, str] | None, decimals: int | None) -> list[str]:
+    def show(number: int) -> str:
+        return f"{unscale(number, decimals or 0):,f}"
+
     if proof.signed.format is not StreamFormat.KEYED:
-        return [decode_for_display(proof.signed.value).text]
+        raw = proof.signed.value
+        return [decode_for_display(raw).text if decimals is None else show(int.from_bytes(raw, signed=True))]
     values = proof.values_by_key(keys)
     return [
-        f"{key}  {values[key][0]:,} ± {values[key][1]:,}"
+        f"{key}  {show(values[key][0])} ± {show(values[key][1])}"
         if key in values
         else f"{key}  no value in this tick"
         for key in (sorted(values) if keys is None else keys.values())

@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
 from hourglass.operations.consumer_lookup import (
@@ -23,9 +24,11 @@ from hourglass.operations.declared.following import (
     describe_late_updates,
     describe_lower_threshold,
 )
-from hourglass.operations.declared.scales import require_same_scales
 from hourglass.operations.declared.terms import naming_settings
+from hourglass.operations.feeds.decimals import choose_decimals
+from hourglass.operations.feeds.known_feeds import KnownFeed, check_known_feeds
 from hourglass.operations.payer import Payer
+from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.settings import ProjectConfig, find_project, load_project
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
@@ -88,32 +91,28 @@ async def find_workflow_feeds(
 ) -> list[DeclaredFeed]:
     """Like `find_feeds`, for a workflow that is about to be registered.
 
-    Raises ConfigError if a feed's phase returns no prices, or has another name or number than it had.
+    Raises ConfigError if a feed's phase returns no prices.
     """
     feeds = await find_feeds(payer, project, integer_phases(workflow), definition)
     for feed in feeds:
         with naming_settings(f"feeds.{feed.name}"):
             require_prices(workflow, feed.phase_name)
-            _require_same_phase(feed, feeds)
     return feeds
 
 
-def _require_same_phase(feed: DeclaredFeed, feeds: Sequence[DeclaredFeed]) -> None:
-    """A feed knows only its phase's number, so a renamed phase looks the same as another price that takes its place."""
-    if (old := feed.connected_phase) is None or (old.index, old.phase.name) == (feed.phase, feed.phase_name):
-        return
-    addresses = ", ".join(f'"{each.address}"' for each in feeds if each.name == feed.name and each.address)
-    if old.index != feed.phase:
-        change = f"and {feed.phase_name!r} is now number {feed.phase}. Restore the order of the phases"
-    else:
-        change = (
-            f"which was {old.phase.name!r} and would be {feed.phase_name!r}. If the values mean the same, give the "
-            f'phase `name="{old.phase.name}"`'
-        )
-    raise invalid_config_error(
-        f"The feed accepts only phase number {old.index}, {change}. To deploy a successor instead, add {addresses} "
-        "to `replaces`, and run `hourglass release publish`."
-    )
+async def check_meanings(
+    payer: Payer, folder: Path | None, definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]
+) -> list[str]:
+    """Run `check_known_feeds` with the declared feeds, including those that do not exist yet."""
+    planned = []
+    for feed in (feed for feed in feeds if feed.workflow == definition.name):
+        with naming_settings(f"feeds.{feed.name}"):
+            decimals = choose_decimals(feed.config.decimals, definition.phases[feed.phase])
+        if feed.address is None:
+            planned.append(
+                KnownFeed(feed.name, feed.phase, keccak(decode_payload(feed.config.payload)), decimals)
+            )
+    return await check_known_feeds(payer, folder, with_feeds(definition, feeds), planned)
 
 
 def describe_unreadable_chains(payer: Payer, feeds: Sequence[DeclaredFeed]) -> list[str]:
@@ -136,18 +135,21 @@ async def keep_declared_feeds(
     for `register`. Raises ChainError. Raises ConfigError if a feed could not follow the definition, or if the
     project file is unusable and a consumer would change.
     """
-    if (latest := await payer.chain.latest_workflow(payer.address, definition.name)) is None:
-        return definition
+    latest = await payer.chain.latest_workflow(payer.address, definition.name)
     try:
         folder = payer.project or _project_of(workflow) or find_project()
         project = ProjectConfig() if folder is None else load_project(folder)
     except ConfigError:
-        if await find_consumer_changes(payer, definition, search_destinations):
+        if latest is not None and await find_consumer_changes(payer, definition, search_destinations):
             raise
         return definition
+    if latest is None:
+        for text in await check_known_feeds(payer, folder, definition):
+            payer.progress.note(text)
+        return definition
     feeds = await find_workflow_feeds(payer, project, workflow, definition)
-    await require_same_scales(payer, feeds)
-    warnings = _check_following(feeds, replace(latest, definition=definition))
+    warnings = await check_meanings(payer, folder, definition, feeds)
+    warnings += _check_following(feeds, replace(latest, definition=definition))
     for text in (*warnings, *describe_unreadable_chains(payer, feeds)):
         payer.progress.note(text)
     definition = with_feeds(definition, feeds)
@@ -166,8 +168,9 @@ def _check_following(feeds: Sequence[DeclaredFeed], version: RegisteredWorkflow)
             if not can_follow(feed, version):
                 raise invalid_config_error(
                     f"The feed {feed.address} on chain {feed.chain_id} would reject every value of {phase.name!r}. It "
-                    "needs the same kind of phase, operator set, `sign_definition` and keyed interval as before. Undo "
-                    "the change, or add the feed's addresses to `replaces` and run `hourglass release publish`."
+                    "needs the same name, number, decimals, kind of phase, operator set, `sign_definition` and keyed "
+                    "interval as before. Undo the change, or add the feed's addresses to `replaces` and run "
+                    "`hourglass release publish`."
                 )
             warnings += (
                 describe_lower_threshold(feed, phase, "this definition"),

@@ -10,6 +10,7 @@ from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.declared.terms import Term, bound_terms, exact_duration, format_stake
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import ConsumerDeployer
+from hourglass.operations.feeds.decimals import choose_decimals
 from hourglass.operations.feeds.limits import choose_min_stake, low_stake_warning
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.feeds.stream_feeds import (
@@ -83,12 +84,13 @@ async def design_feed(
     The defaults that depend on today's stake or timeouts are terms only of a feed that `is_new`.
     """
     phase, payload = version.definition.phases[index], decode_payload(config.payload)
+    decimals = choose_decimals(config.decimals, phase)
     common = [
         Term("the creator", "workflowCreator", version.creator),
         Term("the workflow", "workflowNameHash", keccak(version.definition.name.encode())),
         Term("phase", "phaseIndex", index, f"{phase.name} (number {index})"),
         Term("payload", "payloadHash", keccak(payload), repr(config.payload)),
-        Term("decimals", "decimals", config.decimals, str(config.decimals)),
+        Term("decimals", "decimals", decimals, str(decimals)),
     ]
     if phase.is_stream:
         design = await _design_stream_feed(chain, config, version, index, is_new)
@@ -125,7 +127,8 @@ def _design_price_feed(
     async def deploy(site: Site, registered: RegisteredWorkflow, policy: Address) -> Address:
         options = PolicyOptions(policy, phase.name, decode_payload(config.payload), False, max_age_s)
         deployer = await ConsumerDeployer.guarded(site, registered, options, (phase.name,))
-        return (await deployer.deploy_price_feed(config.decimals, description, bounds)).deployed.address
+        decimals = choose_decimals(config.decimals, phase)
+        return (await deployer.deploy_price_feed(decimals, description, bounds)).deployed.address
 
     return FeedDesign("GuardedPriceFeed", terms, deploy)
 
@@ -172,7 +175,7 @@ async def _design_stream_feed(
     async def deploy(site: Site, registered: RegisteredWorkflow, policy: Address) -> Address:
         options = FeedOptions(
             payload=decode_payload(config.payload),
-            decimals=config.decimals,
+            decimals=choose_decimals(config.decimals, phase),
             policy=policy,
             bounds=bounds,
             connects=False,

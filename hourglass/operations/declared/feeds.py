@@ -25,6 +25,7 @@ from hourglass.operations.declared.terms import (
     format_stake,
     naming_settings,
 )
+from hourglass.operations.feeds.decimals import check_meaning
 from hourglass.operations.feeds.policy import (
     PolicyTerms,
     check_rules,
@@ -37,6 +38,7 @@ from hourglass.operations.feeds.stream_feeds import expiry_warning
 from hourglass.operations.feeds.subscribing import connect_consumer
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.policies.finding import project_policies
+from hourglass.operations.policies.meanings import has_meaning
 from hourglass.operations.project.policies import require_separate_owner
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.project.contract_addresses import LOCAL_CHAIN
@@ -226,7 +228,11 @@ class PolicyPlanner:
         if self.address is None:
             rules = choose_rules(await self._terms(), self.version)
         else:
-            rules = (await TrustPolicy(chain, self.address).state()).rules
+            policy = TrustPolicy(chain, self.address)
+            rules = (await policy.state()).rules
+            # The proposal checks the other phases.
+            if not has_meaning(self.version.definition.phases[feed.phase]):
+                await check_meaning(self.site, policy, self.version, feed.phase)
         if not self.version.definition.phases[feed.phase].is_stream:
             deliveries = await self.site.deliveries()
             if quorum := await describe_forbidden_reporters(chain, deliveries.address, rules):

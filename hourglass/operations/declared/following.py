@@ -3,6 +3,7 @@
 from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed
 from hourglass.operations.declared.terms import exact_duration
 from hourglass.operations.feeds.bounds import parse_period
+from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.series import decode_continuous_metadata
 
@@ -14,6 +15,8 @@ def can_follow(feed: DeclaredFeed, version: RegisteredWorkflow) -> bool:
         feed.connected_phase is not None
         and names[feed.phase : feed.phase + 1] == [feed.connected_phase.phase.name]
         and feed.connected_phase.terms == ConnectedPhase(version, feed.phase).terms
+        and decimals_of(feed.connected_phase.phase)
+        in (None, decimals_of(version.definition.phases[feed.phase]))
     )
 
 

@@ -10,16 +10,19 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
 from hourglass.operations.consumer_lookup import consumer_slots
-from hourglass.operations.declared.connected import describe_unreadable_chains, find_workflow_feeds
+from hourglass.operations.declared.connected import (
+    check_meanings,
+    describe_unreadable_chains,
+    find_workflow_feeds,
+)
 from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
 from hourglass.operations.declared.plan import Plan, Step
-from hourglass.operations.declared.scales import require_same_scales
 from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
 from hourglass.operations.feeds.site import Site, open_site
 from hourglass.operations.payer import Payer
-from hourglass.operations.project.feed_settings import FeedConfig, decode_payload
+from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
@@ -49,8 +52,6 @@ class Declarations:
     _confirmed: set[tuple[int, str]] = field(default_factory=set)
     _noted: set[str] = field(default_factory=set)
     _lacked_funds: bool = False
-    _compared: Mapping[str, FeedConfig] = field(default_factory=dict)
-    """The declarations whose decimals were compared with earlier feeds, which takes a search of the logs."""
 
     async def review(self) -> tuple[Plan, list[WorkflowDefinition]]:
         """Report the plan and get consent. Return it with the definitions to register, which name the existing feeds.
@@ -110,9 +111,8 @@ class Declarations:
             for feed in await find_workflow_feeds(payer, project, workflow, definition)
         ]
         self._check_chains(feeds)
-        if project.feeds != self._compared:
-            await require_same_scales(payer, feeds)
-            self._compared = project.feeds
+        for definition in self.definitions:
+            plan.notes += await check_meanings(payer, self.folder, definition, feeds)
         plan.notes += describe_unreadable_chains(payer, feeds)
         async with AsyncExitStack() as stack:
             sites: dict[int, Site] = {payer.chain.chain_id: Site(payer, payer)}

@@ -1,9 +1,8 @@
 """Keeps the declared feeds connected in a rollback, although they may be newer than the restored release."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from itertools import combinations
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError
@@ -18,10 +17,11 @@ from hourglass.operations.declared.following import (
     describe_late_updates,
     describe_lower_threshold,
 )
-from hourglass.operations.declared.scales import read_deployed_scales
+from hourglass.operations.feeds.known_feeds import check_known_feeds
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project, load_project
 from hourglass.operations.running_executions import versions_newest_first
+from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import WorkflowDefinition
 
 
@@ -51,16 +51,22 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
     for text in describe_unreadable_chains(payer, feeds):
         payer.progress.note(text)
     version, kept = replace(latest, definition=restored), []
+    own = {consumer.account for consumer in consumer_slots(restored, payer.chain.chain_id).values()}
     for feed in feeds:
         if can_follow(feed, version):
             kept.append(replace(feed, phase_name=restored.phases[feed.phase].name))
-        elif feed.address is not None:
+        elif feed.address not in (None, *own):
             payer.progress.note(
                 f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, was made for another phase than "
                 "this release has, so the release's own consumer is restored."
             )
-    kept = await _without_other_scales(payer, kept, restored)
-    _warn_about_unknown_scales(payer, kept, restored)
+    try:
+        if any(feed.address not in own for feed in kept):
+            for text in await check_known_feeds(payer, None, with_feeds(restored, kept), earlier=restored):
+                payer.progress.note(text)
+    except ConfigError as error:
+        payer.progress.note(f"! The release gets its own consumers back. {error.detail}")
+        return restored
     for text in dict.fromkeys(
         text for feed in kept for text in _find_warnings(payer, feed, restored) if text
     ):
@@ -68,38 +74,15 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
     return with_feeds(restored, kept)
 
 
-async def _without_other_scales(
-    payer: Payer, feeds: Sequence[DeclaredFeed], restored: WorkflowDefinition
-) -> list[DeclaredFeed]:
-    """Leave out the feeds of a phase that has had several scales, because someone connected a feed by hand."""
-    own = consumer_slots(restored, payer.chain.chain_id)
-    if {feed.address for feed in feeds} <= {consumer.account for consumer in own.values()}:
-        return list(feeds)
-    scales = await read_deployed_scales(payer, feeds)
-    mixed = {one.phase_name for one, other in combinations(scales, 2) if one.contradicts(other)}
-    for name in sorted(mixed):
-        payer.progress.note(
-            f"! The feeds of {name!r} have had different decimals, so the release gets its own consumers back."
-        )
-    return [feed for feed in feeds if feed.phase_name not in mixed]
-
-
-def _warn_about_unknown_scales(
-    payer: Payer, feeds: Sequence[DeclaredFeed], restored: WorkflowDefinition
-) -> None:
-    """Warn if no feed has read the release's phase, so that only its name says that the scale is the same."""
-    read = {index for index, _ in consumer_slots(restored, payer.chain.chain_id)}
-    for feed in {feed.name: feed for feed in feeds if feed.phase not in read}.values():
-        payer.progress.note(
-            f"! This release had no feed for {feed.phase_name!r}. The feed {feed.name} will read its values, so they "
-            "must have the same scale as today's."
-        )
-
-
 def _find_warnings(payer: Payer, feed: DeclaredFeed, restored: WorkflowDefinition) -> Iterator[str]:
     """Yield each check's warning that a feed may reject the release's values, or "" if the check passes."""
     phase = restored.phases[feed.phase]
     own = consumer_slots(restored, payer.chain.chain_id).get((feed.phase, feed.chain_id))
+    if decimals_of(phase) is None and not (phase.consumer or phase.remote_consumers):
+        yield (
+            f"! This release had no feed for {feed.phase_name!r}. The feed {feed.name} will read its values, so they "
+            "must have the same scale as today's."
+        )
     if own is None or own.account != feed.address:
         yield describe_lower_threshold(feed, phase, "this release")
     # An invalid setting must not block a rollback.

@@ -14,6 +14,7 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.operations.feeds.bounds import Bounds
+from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
 from hourglass.operations.feeds.site import DeployedContract, Site
 from hourglass.operations.feeds.subscribing import PolicyOptions, Subscription, connect_consumer, subscribe
 from hourglass.operations.payer import Payer
@@ -105,8 +106,11 @@ class ConsumerDeployer:
     ) -> DeployedConsumer:
         """Deploy a feed that receives each result. A feed has `bounds` exactly if it has a policy."""
         assert (bounds is None) == (self.subscription is None)
+        if (chosen := self.subscription) is not None:
+            decimals = choose_decimals(decimals, chosen.workflow.definition.phases[chosen.phase])
+            await check_meaning(self.site, chosen.policy, chosen.workflow, chosen.phase)
         limits = () if bounds is None else (bounds,)
-        return await self.deploy("PriceFeed", *limits, decimals, description or self.name)
+        return await self.deploy("PriceFeed", *limits, int(decimals), description or self.name)
 
     async def deploy(self, contract: str, *arguments: object) -> DeployedConsumer:
         """Deploy a consumer contract, or reuse an identical existing deployment.

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.table_rule import TableLimits
+from hourglass.chain.builds import FIRST_HALTING_RELEASE, in_every_build
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S, default_min_stake
@@ -13,6 +14,7 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.consumer_lookup import read_consumers
 from hourglass.operations.feeds.bounds import Bounds
+from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
 from hourglass.operations.feeds.limits import (
     avs_table_age,
     choose_min_stake,
@@ -76,7 +78,7 @@ async def deploy_stream_feed(
     check_format(registered.definition.phases[index], has_policy=options.policy is not None)
     name = "StreamFeed" if options.policy is None else "GuardedStreamFeed"
     labels = price_id, description or registered.definition.name
-    return await _deploy_feed(site, registered, index, options, name, options.decimals, *labels)
+    return await _deploy_feed(site, registered, index, options, name, *labels)
 
 
 async def deploy_keyed_feed(
@@ -90,9 +92,7 @@ async def deploy_keyed_feed(
             f"{stream.name!r} has no keys, because its handler does not return dict[str, int]: use "
             "`hourglass deploy stream-feed`."
         )
-    return await _deploy_feed(
-        site, registered, index, options, "KeyedFeed", options.decimals, plan.interval_s
-    )
+    return await _deploy_feed(site, registered, index, options, "KeyedFeed", plan.interval_s)
 
 
 async def _deploy_feed(
@@ -103,13 +103,14 @@ async def _deploy_feed(
     name: str,
     *own: object,
 ) -> StreamFeed:
-    """Deploy the contract `name`. `own` has the constructor arguments that only this kind of feed takes."""
+    """Deploy the contract `name`. `own` has the constructor arguments that follow the decimals."""
     source_chain, payer = site.source.chain, site.target
     stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
     if not stream_phase.consensus_threshold:
         raise invalid_config_error(
             f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
         )
+    own = choose_decimals(options.decimals, stream_phase), *own
     verifier, is_ecdsa = await find_verifier(source_chain, operator_set.avs, operator_set.number)
     state = await operator_set_state(source_chain, operator_set, with_members=False)
     limits = choose_limits(options, stream_phase, state)
@@ -137,9 +138,21 @@ async def _deploy_feed(
         )
 
     earlier = earlier_limits(options, stream_phase, state)
-    old, new = compute_create2_address(encode(earlier)), compute_create2_address(encode(limits))
-    if options.keeps_earlier and old != new and await _keeps_earlier_feed(site, registered, index, old, new):
-        limits = earlier
+    code = encode(limits)
+    builds = (
+        [encode(earlier)]
+        if options.policy is None
+        else in_every_build(name, encode(earlier), since=FIRST_HALTING_RELEASE)
+    )
+    new = compute_create2_address(code)
+    kept = [
+        build
+        for build in (builds if options.keeps_earlier else ())
+        if build != code
+        and await _keeps_earlier_feed(site, registered, index, compute_create2_address(build), new)
+    ]
+    if kept:
+        limits, code = earlier, kept[-1]
     elif warning := low_stake_warning(options.min_stake, state.total_weights[0], stream_phase.required_stake):
         payer.progress.note(f"! {warning}")
     if warning := expiry_warning(
@@ -149,7 +162,8 @@ async def _deploy_feed(
     if options.policy is not None:
         trusted = await require_policy_of(payer, options.policy, registered, options.connects)
         await _check_quorum(trusted, operator_set, stream_phase.consensus_threshold, limits.min_stake)
-    deployed = await site.deploy(name, encode(limits))
+        await check_meaning(site, trusted, registered, index)
+    deployed = await site.deploy(name, code)
     if options.connects:
         await connect_consumer(
             site.source, registered, index, Consumer(deployed.address, chain_id=site.destination_id)

@@ -3,11 +3,9 @@
 from contextlib import suppress
 from pathlib import Path
 
-from hourglass.chain.builds import builds_of
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import compute_create2_address
 from hourglass.errors import ConfigError
-from hourglass.operations.project.contracts import create2_salt, creation_code
+from hourglass.operations.project.contracts import creation_code, unchanged_addresses
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.settings import load_project
@@ -40,24 +38,13 @@ def changed_contracts(folder: Path, chain_id: int, references: References) -> di
     for name in (*project.policies, *contracts):
         with suppress(ConfigError):
             if name in project.policies:
-                codes = _in_every_policy_build(policy_code(project.policies[name], references))
+                contract, code = "TrustPolicy", policy_code(project.policies[name], references)
             else:
                 contract, *arguments = contracts[name]
-                codes = [creation_code(folder, str(contract), arguments, {**references, **deployed})]
-            expected = {compute_create2_address(code, create2_salt(name)) for code in codes}
-            if name in deployed and deployed[name] not in expected:
+                code = creation_code(folder, str(contract), arguments, {**references, **deployed})
+            if name in deployed and deployed[name] not in unchanged_addresses(name, str(contract), code):
                 changed[name] = deployed[name]
     return changed
-
-
-def _in_every_policy_build(code: bytes) -> list[bytes]:
-    """Return a policy's creation code as each release would have built it.
-
-    An upgrade of this package does not change the project, and a new policy would need new consumers.
-    """
-    bytecodes = [build.contract.bytecode for build in builds_of("TrustPolicy")]
-    arguments = code.removeprefix(bytecodes[-1])
-    return [bytecode + arguments for bytecode in bytecodes]
 
 
 def changed_contract_message(name: str, address: Address) -> str:

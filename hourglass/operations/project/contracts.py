@@ -2,15 +2,18 @@
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from yaml import SafeLoader
 
+from hourglass.chain.builds import FIRST_HALTING_RELEASE, GUARDED_FEEDS, in_every_build
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.common.keccak import keccak
+from hourglass.errors import DefinitionError
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
@@ -18,6 +21,7 @@ from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.settings import load_project
+from hourglass.operations.project.stated_decimals import read_stated_decimals
 from hourglass.operations.safe_mode import is_simulated
 from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
 from hourglass.settings.abi_values import parse_value
@@ -89,11 +93,14 @@ class _Deployer:
         folder, chain, sender, deployed = self.folder, self.chain, self.sender, []
         project = load_project(folder)
         references = with_project_references(project, self.references, chain.chain_id)
+        recorded = {}
+        with suppress(DefinitionError):  # a local chain's invalid entries are overwritten
+            recorded = read_addresses(folder, chain.chain_id)
         for name in (*project.policies, *contracts):
             gas_used = 0
             if name not in known:
                 if name in project.policies:
-                    code = policy_code(project.policies[name], references)
+                    contract, code = "TrustPolicy", policy_code(project.policies[name], references)
                     await require_separate_owner(chain, references)
                 else:
                     contract, *arguments = contracts[name]
@@ -103,8 +110,16 @@ class _Deployer:
                     warn_if_unguarded(sender.progress, chain.chain_id, name, compiled.contract)
                     for library in compiled.libraries:
                         gas_used += await deploy_if_missing(chain, sender, library)
-                gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
-                known[name] = compute_create2_address(code, create2_salt(name))
+                kept = recorded.get(name)
+                if (
+                    kept
+                    and kept in unchanged_addresses(name, str(contract), code)
+                    and await chain.has_code(kept)
+                ):
+                    known[name] = kept
+                else:
+                    gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
+                    known[name] = compute_create2_address(code, create2_salt(name))
                 if not is_simulated():
                     write_addresses(folder, chain.chain_id, known)
             deployed.append(DeployedProjectContract(name, known[name], gas_used))
@@ -133,6 +148,19 @@ def create2_salt(name: str) -> bytes:
     return bytes(keccak(name.encode()))
 
 
+def unchanged_addresses(name: str, contract: str, code: bytes) -> set[Address]:
+    """Return the addresses at which a project's entry counts as deployed from this creation code.
+
+    An upgrade of this package does not change the project, and a new policy or feed would need new readers.
+    """
+    codes = [code]
+    if contract == "TrustPolicy":
+        codes = in_every_build(contract, code)
+    elif contract in GUARDED_FEEDS:
+        codes = in_every_build(contract, code, since=FIRST_HALTING_RELEASE)
+    return {compute_create2_address(each, create2_salt(name)) for each in codes}
+
+
 def creation_code(folder: Path, name: str, arguments: Sequence[Any], addresses: References) -> bytes:
     """Return a contract's creation code with its encoded constructor arguments.
 
@@ -144,7 +172,7 @@ def creation_code(folder: Path, name: str, arguments: Sequence[Any], addresses: 
         if len(arguments) != len(kinds):
             raise ValueError(f"found {len(arguments)} arguments")
         values = [
-            _convert_argument(parse_type(kind), argument, addresses)
+            _convert_argument(parse_type(kind), argument, addresses, folder)
             for kind, argument in zip(kinds, arguments, strict=True)
         ]
         return contract.encode_creation_code(*values)
@@ -154,14 +182,16 @@ def creation_code(folder: Path, name: str, arguments: Sequence[Any], addresses: 
         ) from error
 
 
-def _convert_argument(kind: AbiType, given: Any, addresses: References) -> Any:
+def _convert_argument(kind: AbiType, given: Any, addresses: References, folder: Path) -> Any:
     """Convert a constructor argument from the settings, where scalars are strings, to a value for the ABI encoder."""
     if isinstance(given, list):
         kinds = kind.parts or (kind.item,) * len(given)
         if len(kinds) != len(given) or None in kinds:
             raise ValueError(f"{given} is not a value of type {kind.name}")
         return [
-            _convert_argument(part, item, addresses) for part, item in zip(kinds, given, strict=True) if part
+            _convert_argument(part, item, addresses, folder)
+            for part, item in zip(kinds, given, strict=True)
+            if part
         ]
     if not isinstance(given, str):
         return given
@@ -175,6 +205,8 @@ def _convert_argument(kind: AbiType, given: Any, addresses: References) -> Any:
     if kind.name == "bool" and given.lower() in SafeLoader.bool_values:
         return SafeLoader.bool_values[given.lower()]
     if kind.name.startswith(("uint", "int")):
+        if (decimals := read_stated_decimals(folder, given)) is not None:
+            return decimals
         if OCTAL.fullmatch(given):
             raise ValueError(f"{given} is an octal number in YAML: write it without the leading 0")
         given = given.replace("_", "")

@@ -29,8 +29,8 @@ class FeedConfig(StrictModel):
     """The phase whose values the feed gets. Default: the workflow's only stream, or its only phase that returns int."""
     chains: tuple[int, ...] | None = Field(default=None, min_length=1)
     """The IDs of the chains that get the feed. Default: the source chain and every destination chain."""
-    decimals: int = Field(ge=0, le=255)
-    """The number of decimals in the value, such as 2 for a price in cents."""
+    decimals: int | None = Field(default=None, ge=0, le=255)
+    """The number of decimals in the value. Needed only if the phase states no `decimals`."""
     max_change: str | None = None
     """The largest price move and its period, such as 10%/1h. A larger move halts the feed. Default: no limit."""
     stale_after: str | int | None = None

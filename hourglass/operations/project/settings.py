@@ -53,6 +53,7 @@ class ProjectConfig(StrictModel):
     $no_payload and $any_payload are the payload hashes with which a consumer accepts an empty payload or any.
     $POLICY.min_stake is a policy's `min_stake`, or 1 if it has none.
     For a bytes32, keccak(TEXT) is the hash of a text, such as a workflow's name.
+    For an integer, decimals(FILE:PHASE) is the `decimals` of a phase, as in decimals(workflow.py:price).
     """
     destination_contracts: dict[str, ContractSpec] = Field(default={})
     """The project's contracts on destination chains, in the same format as `contracts`. Here $deliveries, $guard and
@@ -83,10 +84,11 @@ class ProjectConfig(StrictModel):
 
     def specs(self, folder: Path) -> tuple[str, ...]:
         """Return the workflow specs with paths resolved against the project folder."""
-        return tuple(_resolve_spec(folder.resolve(), workflow) for workflow in self.workflows)
+        return tuple(resolve_spec(folder.resolve(), workflow) for workflow in self.workflows)
 
 
-def _resolve_spec(folder: Path, workflow: str) -> str:
+def resolve_spec(folder: Path, workflow: str) -> str:
+    """Resolve the file or module of a workflow spec against the project folder."""
     location, _, name = workflow.partition(":")
     if location.endswith(".py"):
         return str(folder / workflow)

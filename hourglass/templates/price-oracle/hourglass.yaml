@@ -26,7 +26,7 @@ contracts:
     # A wider bound recovers sooner, but lets a false price move further. Keep the 4,200 s just above `or_older_than`.
     # The last entry would allow zero and negative prices.
     - [60, 4200, 1000, 300, false]
-    - 8 # decimals
+    - decimals(workflow.py:price)
     - keccak(ETH/USD) # the price ID, for readers that use Pyth's interface
     - ETH / USD
 
@@ -38,7 +38,7 @@ contracts:
     - [$MarketPolicy.min_stake, 1123200]
     - $MarketPolicy
     - [60, 3600, 1000, 300, false]
-    - 8 # decimals
+    - decimals(markets.py:prices)
     - 1 # the stream's interval in seconds
   Market: [PaperMarket, $MarketFeed, 30] # a trade's price is at most 30 s old
 

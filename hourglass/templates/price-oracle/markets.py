@@ -7,7 +7,6 @@ from hourglass import Context, Workflow
 
 from workflow import SOURCES, my_price
 
-DECIMALS = 8  # also set for MarketFeed in hourglass.yaml
 MARKETS = ["BTC/USD", "ETH/USD", "SOL/USD"]  # also listed in web/config.ts
 
 markets = Workflow("service-name-markets", hosts=SOURCES)
@@ -16,22 +15,21 @@ markets = Workflow("service-name-markets", hosts=SOURCES)
 @markets.continuous(
     operator_set=1,
     threshold="66.67%",
+    decimals=8,
     tolerance="1%",  # a tick has only the prices that two thirds of the stake observed this closely
     interval="1s",
     keep="latest",
     timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
     max_keys=100,
 )
-async def prices(ctx: Context) -> dict[str, int]:
+async def prices(ctx: Context) -> dict[str, Decimal]:
     """Return this operator's prices. A market whose sources fail is left out, and holds up no other."""
     requests = (my_price(ctx, market.replace("/", "-"), wait_s=0.6) for market in MARKETS)
     results = await asyncio.gather(*requests, return_exceptions=True)
     if not any(isinstance(price, Decimal) for price in results):
         raise ValueError(f"no market has a price: {results}")  # an empty dict means that markets are closed
     return {
-        market: int(price * 10**DECIMALS)
-        for market, price in zip(MARKETS, results, strict=True)
-        if isinstance(price, Decimal)
+        market: price for market, price in zip(MARKETS, results, strict=True) if isinstance(price, Decimal)
     }
 
 

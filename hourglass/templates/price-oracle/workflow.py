@@ -7,7 +7,6 @@ from statistics import median
 from hourglass import Context, Workflow, contract_address, moved_by
 
 FEED = contract_address("Feed")  # a Chainlink-compatible price feed
-DECIMALS = 8  # also set for Feed in hourglass.yaml
 # Replace these hosts, which `hourglass dev` mocks, with independent price APIs.
 SOURCES = ["a.prices.example", "b.prices.example", "c.prices.example"]
 
@@ -37,6 +36,7 @@ async def my_price(ctx: Context, pair: str = "ETH-USD", wait_s: float = 2) -> De
 @oracle.continuous(
     operator_set=1,
     threshold="66.67%",
+    decimals=8,  # the feed takes its decimals from here, and rejects values with others
     tolerance="1%",  # an operator signs only a price this near its own
     interval="6s",
     keep="latest",
@@ -45,13 +45,13 @@ async def my_price(ctx: Context, pair: str = "ETH-USD", wait_s: float = 2) -> De
     deliver_to=FEED,
     deliver_when=moved_by("0.5%", or_older_than="1h"),  # only these updates cost gas
 )
-async def price(ctx: Context) -> int:
+async def price(ctx: Context) -> Decimal:
     """Return this operator's price.
 
     Each value of the stream is the stake-weighted median, which stays within the range of honest prices as
     long as less than a third of the stake is faulty. Moving it beyond the tolerance takes two thirds.
     """
-    return int(await my_price(ctx) * 10**DECIMALS)
+    return await my_price(ctx)
 
 
 oracle.every("1d", overlap="start")

@@ -44,7 +44,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
-from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.identifiers import Address, PhaseIndex
 
 pytestmark = pytest.mark.processes
 
@@ -879,22 +879,66 @@ async def test_other_decimals_need_another_phase_name_so_that_a_rollback_cannot_
         assert await author.connected() == (3, {31_337: None} | old)
 
 
-async def test_a_phase_keeps_its_decimals_after_its_feed_was_removed(author: Author) -> None:
+def with_decimals(decimals: int) -> str:
+    """Return the source in which every phase states its decimals."""
+    source = SOURCE.replace("-> int", "-> Decimal").replace("str, int", "str, Decimal")
+    return "from decimal import Decimal" + source.replace(
+        "TERMS = dict(", f"TERMS = dict(decimals={decimals}, "
+    )
+
+
+async def test_the_feeds_of_a_phase_without_decimals_must_agree(author: Author) -> None:
     del author.project["funding"]
     feeds = author.project["feeds"]
     feed = feeds["Price"]
     feed["chains"], feeds["Other"] = [31_338], feed | {"chains": [31_337], "decimals": 8}
-    assert "is 8, but the feed Price has 2 decimals" in await author.refusal()
+    assert "has 8 decimals, and the feed Price has 2 decimals" in await author.refusal()
+    del feeds["Other"]["decimals"]
+    assert "states no decimals" in await author.refusal()
     del feeds["Other"]
     old = feeds_of(await author.publish())
-    # Without a new version, only an event records the removed feed.
     feeds.clear()
-    await author.publish()
-    assert await author.connected() == (1, dict.fromkeys(CHAINS))
+    await author.publish(2)
+    assert await author.connected() == (2, dict.fromkeys(CHAINS))
     feeds["Other"] = feed | {"chains": [31_337], "decimals": 8}
     assert f"{old[31_338]} on chain 31338 has 2 decimals" in await author.refusal()
     feeds["Other"]["payload"] = "BTC"
     assert tuple(feeds_of(await author.publish(), "Other")) == (31_337,)
+
+
+async def test_a_phase_keeps_its_decimals_after_its_feed_was_removed(author: Author) -> None:
+    del author.project["funding"]
+    author.source = with_decimals(2)
+    await author.publish()
+    feed = author.project["feeds"].pop("Price")
+    await author.publish()
+    assert await author.connected() == (1, dict.fromkeys(CHAINS))
+    author.project["feeds"]["Other"] = feed | {"decimals": 8}
+    assert "'price' states 2" in await author.refusal()
+
+
+async def test_a_results_feeds_take_its_decimals_and_a_rollback_restores_the_matching_ones(
+    author: Author,
+) -> None:
+    def state(decimals: int) -> None:
+        author.source = with_decimals(decimals).replace('"ticker"', '"other"').replace('"rates"', '"ticker"')
+
+    author.project["workflows"], feed = ["w.py:rates"], author.project["feeds"]["Price"]
+    del author.project["funding"], feed["decimals"]
+    state(2)
+    first = await author.publish()
+    old, policy = feeds_of(first), first["feeds"][0]["policy"]
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        meaning = await payer.chain.view(
+            load_contract("TrustPolicy"), Address.parse(policy), "firstMeaning", 0
+        )
+    assert meaning[1:] == (True, 2)
+    state(18)
+    assert "has 2 decimals, and 'rate' states 18, so the feed will reject" in await author.refusal()
+    feed["replaces"] = list(old.values())
+    assert sum("decimals 18" in step["step"] for step in (await author.publish())["plan"]) == len(CHAINS)
+    await author.user.ask(*ROLLBACK)
+    assert await author.connected() == (3, old)
 
 
 async def test_a_rollback_reaches_the_feeds_policies_despite_a_broken_project_file(author: Author) -> None:
@@ -935,7 +979,7 @@ async def test_a_rollback_drops_a_feed_that_was_connected_by_hand_with_other_dec
     await author.user.ask(
         "deploy", "stream-feed", "ticker", "--policy", policy, "--decimals", "8", "--connect"
     )
-    assert "have had different decimals" in " ".join((await author.user.run(*ROLLBACK)).output.split())
+    assert "gets its own consumers back" in " ".join((await author.user.run(*ROLLBACK)).output.split())
     assert await author.connected() == (3, {31_338: None} | feeds_of(answer))
 
 

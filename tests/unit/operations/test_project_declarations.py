@@ -29,7 +29,7 @@ def test_amounts_are_converted_exactly(tmp_path: Path) -> None:
         ("funding: {schedules: {deposit: 0.5 wei}}", "unit"),
         ("funding: {renewals: {deposit: 1 ether, max_gas_price: 20 ether}}", "max_gas_price"),
         ("feeds: {F: {policy: Q, decimals: 2}}", "policies"),
-        ("feeds: {F: {policy: P}}", "decimals"),
+        ("feeds: {F: {policy: P, decimals: 256}}", "decimals"),
         ("feeds: {F: {policy: P, decimals: 2, payload: '0xzz'}}", "payload"),
         ("feeds: {F: {policy: P, decimals: 010}}", "reads 010 as 8"),
         ("feeds: {F: {policy: P, decimals: 2, stale_after: 48:00}}", "reads 48:00 as 2880"),

@@ -113,6 +113,10 @@ class TrustPolicy(DeployedContract):
         # The contract copies any bytes from a proposal, including control characters.
         return None if text is None else repr(bytes(text))[2:-1]
 
+    async def records_meanings(self) -> bool:
+        """Return False for a policy of 0.7.0 or earlier, whose feeds cannot check a phase's name and decimals."""
+        return await self.chain.view_or_none(self.contract, self.address, "firstMeaning", 0) is not None
+
     async def objection_to_reporters(self, deliveries: Address) -> str:
         """Return the reason why the rules forbid the quorum that signs a deliveries contract's reports, or ""."""
         if quorum := await describe_forbidden_reporters(self.chain, deliveries, (await self.state()).rules):

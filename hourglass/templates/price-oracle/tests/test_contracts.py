@@ -1,9 +1,11 @@
 """Test the workflow with the real contract, on a local network."""
 
+from decimal import Decimal
+
 import httpx
 from hourglass.pytest_plugin import ProjectNetwork
 
-from workflow import FEED, oracle
+from workflow import FEED, oracle, price
 
 LATEST = "latestRoundData()(uint80,int256,uint256,uint256,uint80)"
 
@@ -13,4 +15,4 @@ async def test_the_feed_reports_the_price(project_network: ProjectNetwork) -> No
     await project_network.execute(oracle)
     await project_network.chain.until(FEED, "stored()(int256)")
     _, answer, *_ = await project_network.chain.call(FEED, LATEST)
-    assert answer == 4998_12000000
+    assert price.to_decimal(answer) == Decimal("4998.12")

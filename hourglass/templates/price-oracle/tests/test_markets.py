@@ -5,7 +5,7 @@ import pytest
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
 
-from markets import DECIMALS, markets, prices
+from markets import markets, prices
 
 
 async def test_a_market_without_sources_does_not_hold_up_the_others() -> None:
@@ -14,7 +14,10 @@ async def test_a_market_without_sources_does_not_hold_up_the_others() -> None:
 
     async with memory_network(markets, [1] * 3, http=source) as network:
         values = await network.streamed(await network.execute(), prices)
-    assert values == {"BTC/USD": 5 * 10**DECIMALS, "ETH/USD": 5 * 10**DECIMALS}
+    assert {market: prices.to_decimal(value) for market, value in values.items()} == {
+        "BTC/USD": 5,
+        "ETH/USD": 5,
+    }
 
 
 async def test_the_handler_fails_if_no_market_has_a_price() -> None:

@@ -6,7 +6,7 @@ from hourglass.testing.handlers import agreed, context_for
 from hourglass.testing.mock_http import MockHttp
 from hourglass.testing.network import memory_network
 
-from workflow import DECIMALS, SOURCES, oracle, price
+from workflow import SOURCES, oracle, price
 
 PRICE = 5_001
 
@@ -21,7 +21,7 @@ def sources(*first: object) -> MockHttp:
 async def test_one_faulty_source_does_not_move_the_price(first_price: object) -> None:
     async with memory_network(oracle, [1] * 5, http=sources(first_price)) as network:
         execution = await network.execute()
-        assert await network.streamed(execution, price) == PRICE * 10**DECIMALS
+        assert price.to_decimal(await network.streamed(execution, price)) == PRICE
 
 
 def test_one_faulty_operator_does_not_move_the_price() -> None:

@@ -1,0 +1,44 @@
+"""Chooses the decimals of a new feed."""
+
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.feeds.site import Site
+from hourglass.operations.policies.meanings import objection_to_meanings
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.decimals import decimals_of
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
+
+
+class _Default(int):
+    """A default that can be told from the same number given by the user."""
+
+
+DEFAULT_DECIMALS: int = _Default(8)
+"""The published default of the commands and the client. It applies only to a phase that states no decimals."""
+
+
+def choose_decimals(given: int | None, phase: PhaseDefinition) -> int:
+    """Return the phase's decimals, or else the given ones. Raises ConfigError if they differ, or both are missing."""
+    if (stated := decimals_of(phase)) is None:
+        if given is None:
+            raise invalid_config_error(
+                f"{phase.name!r} states no decimals. Give the phase `decimals=`, and return a Decimal."
+            )
+        return int(given)
+    if given is not DEFAULT_DECIMALS and given not in (None, stated):
+        raise invalid_config_error(
+            f"The feed would have {given} decimals, but {phase.name!r} states {stated}. Omit the feed's `decimals`."
+        )
+    return stated
+
+
+async def check_meaning(site: Site, policy: TrustPolicy, version: RegisteredWorkflow, index: int) -> None:
+    """Raise ConfigError if a new feed with this policy would reject the version's values. Raises ChainError."""
+    if not await policy.records_meanings():
+        site.target.progress.note(
+            f"! Policy {policy} is from an earlier release, so its feeds cannot check a value's phase name and "
+            "decimals. Only a feed with a new policy can."
+        )
+    elif objection := await objection_to_meanings(
+        site.source.chain, [version.creator], policy, version.definition, [index]
+    ):
+        raise invalid_config_error(f"The feed would reject version {version.version}: {objection}.")

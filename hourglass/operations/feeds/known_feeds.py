@@ -1,0 +1,192 @@
+"""Compares a definition with the guarded feeds that its creator knows, before anything is sent.
+
+These are the definition's consumers, those of an earlier version, and the contracts in `addresses.json`.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import combinations
+from pathlib import Path
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
+from hourglass.operations.feeds.site import open_site
+from hourglass.operations.payer import Payer
+from hourglass.operations.policies.meanings import describe_rename, has_meaning, objection_to_meanings
+from hourglass.operations.running_executions import versions_newest_first
+from hourglass.project.contract_addresses import read_addresses
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.decimals import decimals_of
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.identifiers import Address
+
+Location = tuple[int, Address]
+
+
+@dataclass(slots=True)
+class KnownFeed:
+    """A deployed or planned feed. The defaults describe a planned one."""
+
+    label: str
+    index: int
+    payload_hash: bytes
+    """Zero for any payload. Without stated decimals, a payload may choose the asset, and so the scale."""
+    decimals: int
+    policy: Address | None = None
+    checks_meaning: bool = True
+    is_connected: bool = True
+    is_listed: bool = False
+    is_exposed: bool = True
+    """True if its policy will get the definition."""
+
+
+async def check_known_feeds(
+    payer: Payer,
+    folder: Path | None,
+    definition: WorkflowDefinition,
+    planned: Sequence[KnownFeed] = (),
+    earlier: WorkflowDefinition | None = None,
+) -> list[str]:
+    """Raise ConfigError if a feed would misread a definition's values, or a needed one would reject them.
+
+    Returns the warnings. `earlier` is a definition with its consumers, and defaults to the latest version that has
+    any. Raises ChainError.
+    """
+    source_id = payer.chain.chain_id
+    chain_ids = [source_id, *(other.chain_id for other in payer.network.chains)]
+    connected = {(at, each.account) for (_, at), each in consumer_slots(definition, source_id).items()}
+    listed = {(at, each) for at in chain_ids if folder for each in read_addresses(folder, at).values()}
+    if not (connected or listed or planned):
+        return []
+    earlier, former = await _find_former(payer, definition, earlier)
+    feeds, warnings, kept = list(planned), [], connected | listed
+    for chain_id in chain_ids:
+        # An abandoned chain matters only to a new feed, whose decimals must match those of its predecessors.
+        is_needed = planned or connected - former or any(at == chain_id for at, _ in kept)
+        if not is_needed or not (addresses := sorted(each for at, each in kept | former if at == chain_id)):
+            continue
+        try:
+            async with open_site(payer, chain_id) as site:
+                chain, contract = site.target.chain, load_contract("GuardedStreamFeed")
+                used = {each for at, each in kept if at == chain_id}
+                used |= {await chain.view_or_none(contract, each, "policy") for each in used}
+                for address in addresses:
+                    if feed := await _read_feed(chain, address, payer.address, definition):
+                        place = chain_id, address
+                        feed.is_connected, feed.is_listed = place in connected, place in listed
+                        feed.is_exposed = feed.policy in used
+                        await _check_name(
+                            payer, chain, feed, definition, earlier if place in former else definition
+                        )
+                        feeds.append(feed)
+        except ChainError as error:
+            if chain_id == source_id:
+                raise
+            warnings.append(
+                f"! The decimals of the feeds on chain {chain_id} were not checked. {error.detail}"
+            )
+    for index, phase in enumerate(definition.phases):
+        before = earlier.phases[index] if index < len(earlier.phases) else phase
+        own = [feed for feed in feeds if feed.index == index]
+        warnings += _check_decimals(phase, before, own)
+    return warnings
+
+
+async def _find_former(
+    payer: Payer, definition: WorkflowDefinition, earlier: WorkflowDefinition | None
+) -> tuple[WorkflowDefinition, set[Location]]:
+    """Return the definition to compare with, and its consumers. An interrupted run leaves a version without any."""
+    slots = {} if earlier is None else consumer_slots(earlier, payer.chain.chain_id)
+    if earlier is None:
+        async for version in versions_newest_first(payer.chain, payer.address, definition.name):
+            if slots := await read_consumers(payer, version):
+                earlier = version.definition
+                break
+            earlier = earlier or version.definition
+    return earlier or definition, {(at, each.account) for (_, at), each in slots.items()}
+
+
+async def _read_feed(
+    chain: EvmChain, address: Address, creator: Address, definition: WorkflowDefinition
+) -> KnownFeed | None:
+    """Return a guarded feed for one of the definition's phase numbers, or None. A token has `decimals()` too."""
+    contract, values = load_contract("GuardedStreamFeed"), []
+    for view in (
+        "changePeriod",
+        "workflowCreator",
+        "workflowNameHash",
+        "phaseIndex",
+        "payloadHash",
+        "decimals",
+        "policy",
+    ):
+        values.append(await chain.view_or_none(contract, address, view))
+        if values[-1] is None:
+            return None
+    _, feed_creator, name_hash, index, payload_hash, decimals, policy = values
+    if (feed_creator, name_hash) != (creator, keccak(definition.name.encode())) or index >= len(
+        definition.phases
+    ):
+        return None
+    checks = bool(await chain.view_or_none(contract, address, "checksMeaning"))
+    return KnownFeed(f"{address} on chain {chain.chain_id}", index, payload_hash, decimals, policy, checks)
+
+
+async def _check_name(
+    payer: Payer,
+    chain: EvmChain,
+    feed: KnownFeed,
+    definition: WorkflowDefinition,
+    earlier: WorkflowDefinition,
+) -> None:
+    index, phase = feed.index, definition.phases[feed.index]
+    if feed.policy is None or not (feed.is_connected or (feed.is_listed and has_meaning(phase))):
+        return
+    policy = TrustPolicy(chain, feed.policy)
+    objection = await objection_to_meanings(payer.chain, [payer.address], policy, definition, [index])
+    # No policy records the name of a result without decimals.
+    if not objection and index < len(earlier.phases) and earlier.phases[index].name != phase.name:
+        objection = describe_rename(index, earlier.phases[index].name, phase.name)
+    if objection:
+        raise invalid_config_error(f"The feed {feed.label} cannot follow this version: {objection}.")
+
+
+def _check_decimals(
+    phase: PhaseDefinition, before: PhaseDefinition, feeds: Sequence[KnownFeed]
+) -> Iterable[str]:
+    """Yield the warnings about the feeds of one phase number. Raises ConfigError."""
+    if (stated := decimals_of(phase)) is None:
+        readers = [feed for feed in feeds if feed.is_connected or before.name == phase.name]
+        for first, second in combinations(readers, 2):
+            payloads = set(filter(any, (first.payload_hash, second.payload_hash)))
+            if first.decimals != second.decimals and len(payloads) <= 1:
+                raise invalid_config_error(
+                    f"The feed {first.label} has {first.decimals} decimals, and the feed {second.label} has "
+                    f"{second.decimals} decimals. {phase.name!r} states none, so one of them would misread its values. "
+                    "Restore the decimals. To change them, give the phase `decimals=`, a new policy and new feeds."
+                )
+        return
+    is_adopted = before.name == phase.name and decimals_of(before) is None
+    for feed in (feed for feed in feeds if feed.is_exposed and feed.decimals != stated):
+        conflict = f"The feed {feed.label} has {feed.decimals} decimals, and {phase.name!r} states {stated}"
+        if is_adopted or not feed.checks_meaning:
+            raise invalid_config_error(
+                f"{conflict}. The feed, its policy or the previous version records no decimals, so values could be "
+                f"misread. Write `decimals={feed.decimals}`, or deploy a new policy and new feeds."
+            )
+        if feed.is_connected or (feed.is_listed and all(each.decimals != stated for each in feeds)):
+            raise invalid_config_error(
+                f"{conflict}, so the feed will reject this version's values. Restore the decimals, or deploy a "
+                "successor: add a declared feed to `replaces`, or delete the address from addresses.json and run "
+                "`hourglass deploy contracts`."
+            )
+        yield f"! {conflict}, so the feed will reject this version's values. Move its readers."
+    if is_adopted and any(not feed.is_connected and feed.is_listed for feed in feeds):
+        yield (
+            f"! The earlier versions of {phase.name!r} state no decimals. If their values did not have {stated}, "
+            "deploy a new policy and new feeds first."
+        )

@@ -1,0 +1,147 @@
+"""No edit of the oracle template makes a feed serve another scale, with today's contracts or those of 0.7.0."""
+
+import json
+from unittest.mock import AsyncMock
+
+import pytest
+from integration.test_shipped_settings import NAME, Feed, Service, service
+from shared_chain import evm
+
+from hourglass.chain.builds import Build
+from hourglass.chain.codec import load_contract
+from hourglass.cli.common.network import load_network
+from hourglass.cli.doctor.contracts import check_contracts
+from hourglass.cli.doctor.released_contracts import UNCHECKED_MEANING
+from hourglass.errors import ConfigError, RevertedError
+from hourglass.operations.project import contracts
+from hourglass.operations.project.templates import write_project
+from hourglass.project.contract_addresses import read_addresses
+from hourglass.workflow.identifiers import Address
+
+__all__ = ["service"]
+
+PRICE = 5_000 * 10**8
+UNSTATED = (
+    ("workflow.py", "decimals=8,", "decimals=None,"),
+    ("workflow.py", "price(ctx: Context) -> Decimal", "price(ctx: Context) -> int"),
+    ("hourglass.yaml", "decimals(workflow.py:price)", "8 # literal"),
+)
+"""The edits that give the template the form of 0.7.0."""
+
+
+@pytest.fixture(autouse=True)
+def no_trial_load(monkeypatch):
+    """test_release_build.py covers the trial load."""
+    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+
+
+def edit(service: Service, file: str, old: str, new: str) -> None:
+    path = service.folder / file
+    assert old in path.read_text()
+    path.write_text(path.read_text().replace(old, new, 1))
+
+
+async def deploy(service: Service) -> Feed:
+    await service.command("deploy contracts")
+    address = read_addresses(service.folder, service.anvil.chain_id)["Feed"]
+    service.contracts[address] = "GuardedStreamFeed"
+    return Feed(service, address, NAME)
+
+
+async def publish(service: Service) -> None:
+    mirror = service.anvil.rpc_url.replace("http", "https")  # no agent runs, so nothing requests it
+    await service.command(f"release publish --yes --force --mirror {mirror}")
+
+
+async def refusal(service: Service) -> str:
+    before = (await service.world.chain.head()).number
+    with pytest.raises(ConfigError) as raised:
+        await publish(service)
+    assert (await service.world.chain.head()).number == before
+    return raised.value.detail
+
+
+async def test_a_feed_never_serves_a_value_of_another_scale(service):
+    write_project(service.folder, "price-oracle")
+    edit(service, "hourglass.yaml", "decimals(workflow.py:price)", "18 # literal")
+    await deploy(service)
+    assert "has 18 decimals, and 'price' states 8" in await refusal(service)
+    edit(service, "hourglass.yaml", "18 # literal", "decimals(workflow.py:price)")
+    old = await deploy(service)
+    await publish(service)
+    await old.update(PRICE)
+
+    edit(service, "workflow.py", "decimals=8", "decimals=6")
+    assert f"{old.address} on chain 31337 has 8 decimals" in await refusal(service)
+    new = await deploy(service)
+    with pytest.raises(RevertedError, match="OtherMeaning"):
+        await new.update(PRICE)
+    await publish(service)
+    await new.update(5_000 * 10**6)
+    await service.world.advance(49 * 300)  # the old feed's bound now allows a hundredth of the price
+    with pytest.raises(RevertedError, match="OtherMeaning"):
+        await old.update(5_000 * 10**6)
+    assert ((await old.view("stored"))[0], await new.view("decimals")) == (PRICE, (6,))
+
+    command = f"deploy stream-feed {NAME} --policy Policy"
+    other = Address.parse((await service.command(command))["feed"])
+    assert await evm(service.world).view(load_contract(new.kind), other, "decimals") == (6,)
+    with pytest.raises(ConfigError, match="states 6"):
+        await service.command(f"{command} --decimals 8")
+    edit(service, "workflow.py", "decimals=6", "name='btc', decimals=6")
+    assert "was 'price' and would be 'btc'" in await refusal(service)
+    edit(service, "workflow.py", "name='btc', decimals=6,", "")
+    edit(service, *UNSTATED[1])
+    assert "no longer states" in await refusal(service)
+
+
+@pytest.mark.parametrize(
+    "earlier", [("TrustPolicy", "GuardedStreamFeed"), ("TrustPolicy",), ("GuardedStreamFeed",)], ids="+".join
+)
+async def test_a_launched_project_keeps_its_contracts_and_adopts_only_their_decimals(
+    service, monkeypatch, earlier
+):
+    def as_released(build):
+        def code(*arguments):
+            built = build(*arguments)
+            for name in earlier:
+                built = built.replace(load_contract(name).bytecode, Build(name, "2766dd98").contract.bytecode)
+            return built
+
+        return code
+
+    async def refusal_of_successor(file: str, old: str, new: str) -> str:
+        edit(service, file, old, new)
+        await deploy(service)
+        detail = await refusal(service)
+        edit(service, file, new, old)
+        addresses.write_text(launched)
+        return detail
+
+    write_project(service.folder, "price-oracle")
+    for change in UNSTATED:
+        edit(service, *change)
+    with monkeypatch.context() as released:
+        for function in ("policy_code", "creation_code"):
+            released.setattr(contracts, function, as_released(getattr(contracts, function)))
+        feed = await deploy(service)
+    launched = (addresses := service.folder / "addresses.json").read_text()
+    await publish(service)
+    await feed.update(PRICE)
+    assert "would misread" in await refusal_of_successor("hourglass.yaml", "8 # literal", "6 # literal")
+
+    for file, stated, unstated in UNSTATED:
+        edit(service, file, unstated, stated)
+    assert "`decimals=8`" in await refusal_of_successor("workflow.py", "decimals=8", "decimals=6")
+    await deploy(service)
+    assert json.loads(addresses.read_text()) == json.loads(launched)
+    await publish(service)
+    await feed.update(PRICE + 1)
+    assert ((await service.workflow()).version, await feed.read()) == (2, PRICE + 1)
+    assert "`decimals=8`" in await refusal_of_successor("workflow.py", "decimals=8", "decimals=6")
+
+    results = check_contracts(
+        evm(service.world), load_network(service.folder.with_name("network.yaml")).chain, ()
+    )
+    named = [result.about async for result in results if UNCHECKED_MEANING.description in result.seen]
+    assert named == [f"GuardedStreamFeed at {feed.address}"]
