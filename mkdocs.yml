@@ -165,6 +165,7 @@ nav:
           - reference/handlers.md
           - reference/stream-behaviour.md
           - reference/project-file.md
+          - reference/decimals.md
           - reference/bundles.md
       - Nodes:
           - reference/commands.md

@@ -1006,7 +1006,10 @@ class Reason(Enum):
     VERSION_NOT_TRUSTED = (
         "version_not_trusted", Fault.AUTHOR,
         "The consumer's trust policy does not admit this version of the workflow.",
-        "The definition was never proposed, is waiting for its delay, was vetoed or revoked, or breaks the policy.",
+        (
+            "The definition was never proposed, is waiting for its delay, was vetoed or revoked, or breaks the policy. "
+            "With `OtherMeaning`, its phase has another name or other decimals than the feed."
+        ),
         (
             "Run `hourglass policy show` for the consumer's policy. If you did not register this version, treat the "
             "creator's key as stolen."

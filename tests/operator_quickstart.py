@@ -111,7 +111,7 @@ class QuickstartReader(Reader):
             line.replace("0x…", "$DIGEST") for line in hourglass_commands(PAGE, "## 4. Review")
         )
         await self._repeat_until(before, r"\bwaiting for approval\b")
-        assert "return 500_100" in await self._run_at_home(review)
+        assert 'return Decimal("5001.00")' in await self._run_at_home(review)
         await self._run_at_home(approve)
         await self._repeat_until(after, r"\bready\b")
 

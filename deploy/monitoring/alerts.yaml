@@ -246,7 +246,7 @@ groups:
       - alert: HourglassFeedUnpaid
         expr: >-
           hourglass_aggregator_feeds_unpaid > 0
-        for: 5m
+        for: 2m
         labels: {severity: warning}
         annotations:
           summary: "The gas deposit of {{ $labels.creator }} does not pay for the updates of {{ $value }} feeds on chain {{ $labels.chain }}."
@@ -261,6 +261,24 @@ groups:
           summary: "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} holds less than its daily limit."
           description: "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`."
 
+      - alert: HourglassFeedReserveLow
+        expr: >-
+          hourglass_aggregator_feed_reserves_low > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The gas deposit of {{ $labels.creator }} could not pay for a halt of {{ $value }} feeds on chain {{ $labels.chain }} during a gas spike."
+          description: "After a crash, readers could get the old price. `hourglass gas show` lists the reserves, and the creator sets one with `hourglass gas cover FEED --reserve ETHER`."
+
+      - alert: HourglassHaltUnaffordable
+        expr: >-
+          hourglass_aggregator_feed_halts_unaffordable > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not advance the gas of a feed's halt on chain {{ $labels.chain }} during a gas spike."
+          description: "A halt at 500 gwei ties up 0.3 ether until it is reimbursed. Check the account's balance on that chain, `budget_ether_per_day`, `strangers_ether_per_day` and `max_fee_gwei`."
+
       - alert: HourglassFeedHalted
         expr: >-
           hourglass_aggregator_feeds{state=~"halted"} > 0
@@ -269,6 +287,32 @@ groups:
         annotations:
           summary: "{{ $value }} stream feeds on chain {{ $labels.chain }} are halted by a value beyond their bounds."
           description: "Reads revert until the bounds allow the price. `hourglass status EXECUTION` names the feed. If the price is false, the guardian must run `hourglass guardian stop` before the bounds have widened."
+
+      - alert: HourglassFeedValueUncertified
+        expr: >-
+          hourglass_aggregator_feed_suspect_values{verdict=~"uncertified"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Transaction {{ $labels.transaction }} gave feed {{ $labels.feed }} on chain {{ $labels.chain }} the value {{ $labels.price }}, which its stream did not certify."
+          description: "A quorum may have forged it. Tell the guardian at once, and have the arbiter run `hourglass evidence signers {{ $labels.transaction }} --chain {{ $labels.chain }} --feed {{ $labels.feed }} --value={{ $labels.raw_price }}`."
+
+      - alert: HourglassFeedValueUnverified
+        expr: >-
+          hourglass_aggregator_feed_suspect_values{verdict=~"unverified"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Transaction {{ $labels.transaction }} gave feed {{ $labels.feed }} on chain {{ $labels.chain }} the value {{ $labels.price }}, which this node cannot verify."
+          description: "The node may have missed its tick. If no other aggregator saw it and the price looks false, tell the guardian, and have the arbiter run `hourglass evidence signers {{ $labels.transaction }} --chain {{ $labels.chain }} --feed {{ $labels.feed }} --value={{ $labels.raw_price }}`."
+
+      - alert: HourglassFeedAuditIncomplete
+        expr: >-
+          hourglass_aggregator_feed_audit_gaps > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A forged feed value on chain {{ $labels.chain }} could go unnoticed. The cause is `{{ $labels.cause }}`."
+          description: "For `endpoint` or `discovery`, use an RPC endpoint that serves `eth_getLogs` without an address. For `overload`, the log names the contracts whose updates were not checked."
 
       - alert: HourglassScheduleStands
         expr: >-

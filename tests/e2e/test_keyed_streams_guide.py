@@ -33,7 +33,7 @@ def test_a_released_keyed_stream_reaches_the_command_and_the_client(tmp_path: Pa
     project = tmp_path / "perps"
     write_project(project, "blank")
     program = blocks(GUIDE, "python")[0].replace("perps = ", "service = ").replace("@perps", "@service")
-    program = program.replace("351_020}", '351_020, "broken": 1.5}').replace(
+    program = program.replace('.20")}', '.20"), "broken": 1.5}').replace(
         "Workflow\n", "Workflow, majority\n", 1
     )
     (project / "workflow.py").write_text(program + LIST_STREAM, "utf-8")
@@ -47,8 +47,9 @@ def test_a_released_keyed_stream_reaches_the_command_and_the_client(tmp_path: Pa
             "BTC/USD": {"value": "9512345", "confidence": "0"},
             "ETH/USD": {"value": "351020", "confidence": "0"},
         }
+        assert everything["decimals"] == 2
         printed = done(shell, f"{read_one} --key broken --phase prices --once")
-        assert "BTC/USD  9,512,345 ± 0" in printed
+        assert "BTC/USD  95,123.45 ± 0.00" in printed
         assert "broken  no value in this tick" in printed
         assert json.loads(done(shell, f"{read_all} --phase depth --once -o json"))["value"] == ["1", "-2"]
         network, workflow = (

@@ -30,11 +30,17 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
 
     Runs none of the project's code. A broken project file causes only a warning. Raises ChainError.
     """
+    if (latest := await payer.chain.latest_workflow(payer.address, restored.name)) is None:
+        return restored
+    for phase, current in zip(restored.phases, latest.definition.phases, strict=False):
+        old, new = decimals_of(phase), decimals_of(current)
+        if None not in (old, new) and old != new:
+            payer.progress.note(
+                f"! In this release, {phase.name!r} has {old} decimals, so feeds with {new} will reject its values."
+            )
     try:
         folder = payer.project or find_project()
         if folder is None or not (project := load_project(folder)).feeds:
-            return restored
-        if (latest := await payer.chain.latest_workflow(payer.address, restored.name)) is None:
             return restored
         connected = await _phases_with_consumers(payer, restored)
     except ConfigError as error:
