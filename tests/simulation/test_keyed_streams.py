@@ -132,6 +132,19 @@ def test_keyed_ticks_withstand_the_adversary(served: dict[bytes, set[int]]) -> N
         assert served
 
 
+@pytest.mark.slow
+def test_the_oracle_accepts_a_narrow_tolerance_and_catches_its_absence(
+    served: dict[bytes, set[int]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    narrow = workflows.keyed_workflow(workflows.OBSERVATION_SPREAD // 8)
+    monkeypatch.setattr(workflows, "keyed_workflow", lambda: narrow)
+    assert simulate(LIES, HOSTILE_SEEDS[0]).violations == ()
+    assert served
+    monkeypatch.setattr(keyed_reduction.KeyAgreement, "find_unsupported", lambda *_: [])
+    violations = (violation for seed in HOSTILE_SEEDS for violation in simulate(LIES, seed).violations)
+    assert any("within the tolerance" in violation for violation in violations)
+
+
 def _reduce_to_maximum(
     ids: list[bytes], reporters: list[keyed_reduction.Report]
 ) -> tuple[list[int], list[int]]:

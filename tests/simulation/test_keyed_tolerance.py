@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+import httpx
 import pytest
 from simulation.injected.stage import Stage
 from simulation.test_replay import running
@@ -14,10 +15,12 @@ from waiting import on_virtual_time
 from hourglass import Context, Workflow
 from hourglass.cli.executions.recorder import record
 from hourglass.devtools.bench.distant_network import BLOCK_S
+from hourglass.operations.project.templates import TEMPLATES
+from hourglass.project.workflow_files import load_file
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.replay.new_code import rerun
 from hourglass.testing.fakes.bus import MemoryBus
-from hourglass.testing.handlers import agreed
+from hourglass.testing.handlers import agreed, context_for
 from hourglass.testing.network import memory_network
 from hourglass.testing.node_files import new_account
 from hourglass.testing.virtual_time import run_simulated
@@ -89,6 +92,22 @@ def test_stake_below_the_threshold_certifies_no_keyed_value_outside_the_toleranc
     for tick in serve(racing(false | {"invented": 1}, dict.fromkeys(false, 5_000)), share, collude):
         assert tick.values.keys() >= {"edge", "true"}
         assert all(abs(value - 5_000) <= 50 for value in tick.values.values())
+
+
+@pytest.mark.parametrize("share", STAKES)
+@on_virtual_time
+async def test_the_templates_markets_agree_on_no_false_price(share: int) -> None:
+    prices = load_file(TEMPLATES / "price-oracle/markets.py").prices
+
+    async def observe(price: int) -> Any:
+        return await prices.handler(
+            context_for(prices, http=lambda _: httpx.Response(200, json={"price": price}))
+        )
+
+    false, true = await observe(1), await observe(5_000)
+    honest = agreed(prices, [(true, 100)])
+    assert honest.keys() == true.keys()
+    assert agreed(prices, [(false, share), (true, 100 - share)]) == (honest if share == 33 else {})
 
 
 def test_without_a_tolerance_the_same_attack_succeeds() -> None:

@@ -48,6 +48,16 @@ contract PolicyTolerancesTest is Trusting {
         _propose(_stream("sign=definition until=alarm,3600 "));
     }
 
+    function test_theProposerCannotDropOrWidenAKeyedTolerance() external {
+        vm.prank(OWNER);
+        _propose(_ticking(1, "keep=latest tolerance=keys:1%/0 values=keyed median"));
+        skip(DELAY);
+        _assertRequires("0=keys:1%/0");
+        _rejects(_ticking(1, "keep=latest values=keyed median"));
+        _rejects(_ticking(1, "keep=latest tolerance=keys:2%/0 values=keyed median"));
+        _propose(_ticking(1, "keep=latest deliver=50,3600 tolerance=keys:1%/0 values=keyed max_keys=9 median"));
+    }
+
     function test_aMarkerInAReducersNameDoesNotCount() external {
         _rejects(_agreeing(string.concat("mine ", TOLERANT)));
         _rejects(_agreeing(string.concat("keep=latest ", TOLERANT)));

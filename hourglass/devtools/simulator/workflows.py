@@ -155,7 +155,9 @@ def keyed_workflow(tolerance: int | None = None) -> CompiledWorkflow:
     )
     async def keyed(ctx: Context) -> dict[str, int]:
         seen = noisy_observation(ctx.operator, ctx.payload)
-        return {"price": seen, "0x" + "ab" * WORD_BYTES: -seen} | ({"flaky": seen} if seen % 4 else {})
+        values = {"price": seen, "0x" + "ab" * WORD_BYTES: -seen} | ({"flaky": seen} if seen % 4 else {})
+        # Under a narrow tolerance, every noisy key may be disputed.
+        return values if tolerance is None else values | {"steady": true_value(ctx.payload)}
 
     return _compile(workflow)
 

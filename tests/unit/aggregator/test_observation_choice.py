@@ -28,6 +28,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.observation_limits import encode_coordination, observation_limit
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.series import encode_continuous_metadata
+from hourglass.workflow.streams import StreamFormat
 from messages.types import SET_KEY_REVISION, PhaseRequest
 from messages.wire import MAX_MESSAGE_BYTES, decode, encode
 
@@ -108,3 +110,21 @@ def test_a_proposal_of_the_largest_cold_observations_fits_in_a_message(operators
     assert set(chosen) == {row.address for row in rows[-len(chosen) :]}
     proposal = samples.proposal_of(ME, tuple(observations[operator] for operator in chosen))
     assert len(encode(proposal)) + 1_024 <= MAX_MESSAGE_BYTES
+
+
+@pytest.mark.parametrize("operators", [10, 100, 1_024])
+def test_a_keyed_tolerance_keeps_every_observation_whatever_its_size_or_release(operators: int) -> None:
+    rows = tuple(
+        replace(
+            samples.TABLE.operators[0], address=Address(number.to_bytes(20)), pubkey_g1=G1Point(number, 1)
+        )
+        for number in range(1, operators + 1)
+    )
+    metadata = encode_continuous_metadata(1, 0, "tolerance=keys:1%/0 median", True, format=StreamFormat.KEYED)
+    keyed = replace(
+        terms(), phase=samples.streaming(metadata=metadata), table=replace(samples.TABLE, operators=rows)
+    )
+    value = bytes(observation_limit(keyed.phase, operators))
+    observations = {row.address: SignedObservation(row.address, value, bytes(129)) for row in rows}
+    assert choose_observers(keyed, observations, {rows[0].address}, {rows[1].address}) == observations.keys()
+    assert len(encode(samples.proposal_of(ME, tuple(observations.values())))) + 1_024 <= MAX_MESSAGE_BYTES

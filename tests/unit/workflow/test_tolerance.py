@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
+import samples
 
 from agent.performers.reducing import apply_builtin_reducer
 from hourglass import (
@@ -22,11 +23,13 @@ from hourglass import (
     total,
     vote_counts,
 )
+from hourglass.avs.offences import Kind, find_excuse
+from hourglass.cli.avs.slashing_checks import describe_keyed_forgery
 from hourglass.errors import DefinitionError
 from hourglass.operations.policies.tolerances import describe_weakening
 from hourglass.testing.handlers import agreed
 from hourglass.workflow import abi
-from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.definition_warnings import find_definition_warnings
 from hourglass.workflow.observation_limits import allows_large_observations
 from hourglass.workflow.phase_tolerance import (
@@ -287,3 +290,45 @@ def test_a_tolerance_does_not_hide_that_any_stake_controls_the_reducer(reduce: A
 
     findings = find_definition_warnings(workflow, workflow.compile())
     assert ("any stake can halt" in str(findings)) == warns
+
+
+def test_a_keyed_tolerance_raises_the_stake_that_forges_and_makes_no_signer_liable() -> None:
+    (bare, without), (strict, narrow), (_, wide) = (
+        build(dict[str, int], **STREAM, tolerance=tolerance) for tolerance in (None, "exact", ("1%", 5))
+    )
+    (phase,) = wide.phases
+    assert b"keep=latest values=keyed stake_weighted_median" in without.phases[0].metadata
+    assert b"keep=latest tolerance=keys:1%/5 values=keyed stake_weighted_median" in phase.metadata
+    assert [stake_tolerance(each).bps for each in (bare, strict)] == [3_333, 6_667]
+    assert not signers_vouch_for_value(phase)
+    assert all(find_excuse(kind, phase) for kind in (Kind.KEYED_TICK, Kind.STREAM_TICK, Kind.STREAM_RESULT))
+    assert all(describe_weakening(narrow, weaker) for weaker in (without, wide))
+    assert not describe_weakening(wide, narrow)
+
+
+@pytest.mark.parametrize(
+    "markers",
+    [
+        "values=keyed tolerance=keys:1%/0",
+        "values=keyed tolerance=exact",
+        "tolerance=keys:1%/0 values=keyed tolerance=keys:99%/0",
+        "tolerance=keys:any values=keyed",
+        "tolerance=keys:1%/0",
+        "sign=definition tolerance=keys:1%/0 values=keyed",
+    ],
+)
+def test_nothing_is_signed_under_a_misplaced_keyed_tolerance(markers: str) -> None:
+    metadata = abi.encode(["uint256", "uint256", "string"], [6, 1, f"keep=latest {markers} median"])
+    phase = replace(build(**STREAM)[1].phases[0], metadata=metadata)
+    assert find_deviation(phase, b"", b"") == "this release cannot read the phase's tolerance"
+
+
+@pytest.mark.parametrize("tolerance", [None, "1%"])
+def test_avs_check_names_the_stake_that_forges_a_keyed_stream_without_a_tolerance(
+    tolerance: str | None,
+) -> None:
+    _, definition = build(dict[str, int], **STREAM, tolerance=tolerance)
+    workflow = RegisteredWorkflow(bytes(32), samples.SET.avs, 1, bytes(32), samples.SET.avs, (), definition)
+    assert ("33.33% of the stake" in describe_keyed_forgery(workflow.operator_set(0), [workflow])) == (
+        not tolerance
+    )
