@@ -220,6 +220,8 @@ class ServiceMethods(ABC):
             description: The feed's description, such as "ETH / USD". Defaults to the workflow's name. A keyed feed has
                 none.
             max_change: The largest move of the price per period, such as "10%/1h". By default, there is no limit.
+                A larger move halts the feed, which also blocks liquidations: at 10%, for up to 8 periods after a fall
+                by half.
             max_age: The age above which the feed rejects a value. Defaults to 60 s for a stream, and otherwise to a
                 day after the phase's timeout.
             stale_after: The age at which reads of the stored price revert. By default, they never do.

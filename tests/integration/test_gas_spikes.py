@@ -210,7 +210,7 @@ async def test_a_crash_of_many_keys_halts_them_all(service: Service, monkeypatch
         service, read_addresses(service.folder, service.anvil.chain_id)["MarketFeed"], f"{NAME}-markets"
     )
     service.contracts[feed.address] = "KeyedFeed"
-    relayer = await fund(feed, deposit=10, per_day=1)
+    relayer = await fund(feed, deposit=20, per_day=1)
     await feed.update(PRICE)
     await relayer.certify(PRICE // 2, gwei=500)
     assert all((await feed.view("rejectedAt", tree(1).keys.ids))[0])

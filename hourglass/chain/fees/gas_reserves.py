@@ -16,12 +16,12 @@ HALT_GAS = 375_000
 """An allowance for one urgent update with EigenLayer's verifier and BLS keys."""
 HALT_BALANCE_WEI = 3 * WEI_PER_ETHER // 10
 """The balance with which a relayer can advance that gas in a spike, at its transaction's gas limit and maximum fee."""
-KEY_GAS = 60_000
+KEY_GAS = 70_000
 """An allowance for each further key, with its part of the further transactions that many keys need."""
 DEFAULT_RESERVE_WEI = 2 * WEI_PER_ETHER
 """Pays for ten urgent updates in a spike. A gradual fall by half takes seven."""
-DEFAULT_RESERVE_PER_KEY_WEI = 8 * WEI_PER_ETHER // 100
-"""Lets each half of a keyed feed's reserve pay for a crash of all keys."""
+DEFAULT_RESERVE_PER_KEY_WEI = WEI_PER_ETHER // 5
+"""Lets the first half of a reserve halt all keys and end their halts in a spike, also after the Amsterdam fork."""
 
 
 @dataclass(frozen=True, slots=True)

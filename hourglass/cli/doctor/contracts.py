@@ -12,13 +12,14 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import WatchedChainConfig, destinations_of
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
-from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GasDeposits
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_6, GasDeposits
 from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.doctor.released_contracts import (
+    NO_RESERVE,
     NO_TABLE_AGE,
     OLD_STATE_MACHINE,
     PADDED_RELAYS,
@@ -235,9 +236,10 @@ class _ContractScanner:
                 self.current.append(build.name)
         for sponsor in sponsors:
             # Anyone can deploy the earlier contract, so it matters only to those who use it.
-            if (await GasDeposits.of_sponsor(chain, sponsor)).address == EARLIER_GAS_DEPOSITS:
+            if (deposits := await GasDeposits.of_sponsor(chain, sponsor)).address != GAS_DEPOSITS:
+                padding = [PADDED_RELAYS] if deposits.address == GAS_DEPOSITS_0_6 else []
                 about = f"GasDeposits of {sponsor} on chain {chain.chain_id}"
-                results.append(_outdated_warning([PADDED_RELAYS], about))
+                results.append(_outdated_warning([*padding, NO_RESERVE], about))
         return results
 
 

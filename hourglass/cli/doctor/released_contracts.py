@@ -69,10 +69,18 @@ NO_RENEWALS = Flaw(
     "disabled, nothing watches until the execution times out or its owner cancels it.",
     MOVE_SCHEDULES,
 )
+MOVE_DEPOSIT = (
+    "Upgrade the aggregators. Then the deposit's owner runs `hourglass gas move` on that chain (`--chain`)."
+)
 PADDED_RELAYS = Flaw(
     "A relayer can pad its calls, and the deposit pays for the padding up to `--max-gas`. A listed relayer can also "
     "spend the whole daily limit, and so delay a feed's updates and halts.",
-    "Upgrade the aggregators. Then the deposit's owner runs `hourglass gas move` on that chain (`--chain`).",
+    MOVE_DEPOSIT,
+)
+NO_RESERVE = Flaw(
+    "The deposit has no reserve for halts. If gas is expensive or the daily limit is spent, a feed keeps serving the "
+    "price from before a crash.",
+    MOVE_DEPOSIT,
 )
 PADDED_SETTLEMENTS = Flaw(
     "A listed aggregator can pad its settlements, and a stream's payer pays for that up to the gas allowance.",
@@ -136,7 +144,8 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("FixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
     Build("Freezer", "babd88a9"): (OLD_RESULTS,),
     Build("Freezer", "f1ac5e8d"): (),
-    Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS,),
+    Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS, NO_RESERVE),
+    Build("GasDeposits", "2766dd98"): (NO_RESERVE,),
     Build("Governor", "babd88a9"): (OLD_RESULTS,),
     Build("Governor", "f1ac5e8d"): (),
     Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED), UNCHECKED_MEANING),

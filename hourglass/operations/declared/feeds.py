@@ -18,6 +18,7 @@ from hourglass.operations.declared.feed_kinds import FeedDesign, design_feed
 from hourglass.operations.declared.following import describe_late_updates
 from hourglass.operations.declared.plan import FeedAddress, Plan, Step
 from hourglass.operations.declared.terms import (
+    describe_halts,
     describe_rules,
     describe_terms,
     exact_duration,
@@ -272,8 +273,8 @@ class PolicyPlanner:
 
         text = (
             f"Deploy and connect the feed {feed.name}, a {design.contract} with the policy {self.name}. "
-            f"Immutable: {describe_terms(design.terms)}."
-        )
+            f"Immutable: {describe_terms(design.terms)}. {describe_halts(design.terms)}"
+        ).rstrip()
         self.plan.steps.append(Step(feed.chain_id, text, deploy))
 
 

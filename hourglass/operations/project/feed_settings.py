@@ -32,7 +32,9 @@ class FeedConfig(StrictModel):
     decimals: int | None = Field(default=None, ge=0, le=255)
     """The number of decimals in the value. Needed only if the phase states no `decimals`."""
     max_change: str | None = None
-    """The largest price move and its period, such as 10%/1h. A larger move halts the feed. Default: no limit."""
+    """The largest price move and its period, such as 10%/1h. A larger move halts the feed, which also blocks
+    liquidations: at 10%, for up to 8 periods after a fall by half. Default: no limit.
+    """
     stale_after: str | int | None = None
     """Reads revert once the price is this old, such as 70m. Default: never."""
     max_age: str | int | None = None

@@ -284,7 +284,7 @@ async def test_a_deposit_that_is_still_pending_on_a_destination_is_not_paid_agai
     author.project["funding"] = {"gas_by_chain": {31_338: PROJECT["funding"]["gas"]}}
     await author.publish()
     assert (await author.gas(creator, 31_338))[:2] == ("0.5 ETH", "0.1 ETH")
-    assert author.sent == ["setTerms", "setTarget"]
+    assert author.sent == ["setTerms", "setTarget", "setReserve"]
 
 
 async def test_with_fees_in_a_token_a_safe_gets_its_batch_and_the_first_start_waits_for_the_tokens(
