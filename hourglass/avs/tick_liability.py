@@ -13,6 +13,7 @@ from hourglass.chain.port import Chain
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import BasisPoints
 from hourglass.workflow.series import stream_format_of
+from hourglass.workflow.streams import StreamFormat
 
 MAX_VERSIONS = 1_000
 """The number of versions that are searched, besides the one that a proof names. An honest proof needs only that one."""
@@ -51,7 +52,8 @@ def choose_terms(
         if kind is None or not phase.is_stream:
             continue
         thresholds.append(phase.consensus_threshold)
-        has_format = signed.format is stream_format_of(phase.metadata)
+        # The metadata of a later release can read as PLAIN, which must not make its honest signers liable.
+        has_format = stream_format_of(phase.metadata) in (signed.format, StreamFormat.PLAIN)
         if has_format and signed.definition_hash in (b"", workflow.definition_hash):
             fitting[workflow.version] = TickTerms(kind, phase.consensus_threshold, phase)
     if not fitting:

@@ -28,6 +28,7 @@ from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, de
 from hourglass.reasons import Reason
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -234,7 +235,10 @@ async def _search_submission(
 
 def _decoded_fields(claim: Claim, feed: FeedIdentity | None) -> dict[str, Any]:
     """Return the value as a number, or the proven keys' numbers, and the stream that the value belongs to."""
-    decimals = feed.decimals if feed else None
+    # Anyone can deploy a feed whose decimals make a true value look false, so the definition's come first.
+    decimals = decimals_of(claim.phase) if claim.phase else None
+    if decimals is None and feed:
+        decimals = feed.decimals
     fields: dict[str, Any] = {}
     if prices := sorted({(value.key, value.price) for value in claim.feed_values if value.key}):
         fields["decoded value"] = ", ".join(

@@ -4,6 +4,7 @@ import re
 import shlex
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, patch
@@ -52,17 +53,17 @@ IMPOSTOR_CODE = "0x366004146013576040356020355f355f5fa3005b365f5f3760205f365f73{
 UPDATES = declare_functions("updatePriceFeeds(bytes[])")
 
 
-async def single(ctx: Context) -> int:
-    return PRICE
+async def single(ctx: Context) -> Decimal:
+    return Decimal(PRICE)
 
 
-async def keyed(ctx: Context) -> dict[str, int]:
+async def keyed(ctx: Context) -> dict[str, Decimal]:
     return {}
 
 
 def build_workflow(handler: Any, **options: Any) -> Workflow:
     built, signing = Workflow("price"), {"sign_definition": True} if handler is single else {}
-    built.continuous(**PHASE | signing | options, interval=INTERVAL_S, keep="latest")(handler)
+    built.continuous(**PHASE | signing | options, interval=INTERVAL_S, keep="latest", decimals=8)(handler)
     return built
 
 
@@ -175,6 +176,7 @@ class Oracle:
     async def judge(self, proof: bytes) -> tuple[str, bool]:
         named = "--workflow", "price", "--creator", str(self.run.source.creator)
         answer = await self.drill.evidence("signers", self.drill.write("proof", proof.hex().encode()), *named)
+        assert answer.get("decimals") == (None if answer["kind"] == "unregistered tick" else 8)
         return answer["kind"], answer["slashable if false"]
 
 
