@@ -355,7 +355,7 @@ tests:
     interval: 1m
     input_series:
       - series: hourglass_aggregator_feed_suspect_values{instance="a", verdict="uncertified", chain="8453", feed="0xFE", transaction="0x7a", price="54.5", raw_price="5450"}
-        values: "_x4 1x10"
+        values: "0x3 1x10"
       - series: hourglass_aggregator_feed_suspect_values{instance="a", verdict="unverified", chain="8453", feed="0xFE", transaction="0x7a", price="54.5", raw_price="5450"}
         values: "1x14"
       - series: hourglass_aggregator_feed_audit_gaps{instance="a", chain="8453", cause="discovery"}
