@@ -1,6 +1,6 @@
 """Finds out from EigenLayer who can slash an operator set, for what, and how much."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from hourglass.avs.slasher import WAD, Powers, Slasher, SlashingScope, Terms
 from hourglass.chain.codec import load_contract
@@ -19,6 +19,12 @@ class Exposure:
     """The account that receives slashed stake, or None if the stake is burned."""
     from_block: int = 0
     """The block at which a pending slasher takes effect. It is 0 for the current slasher."""
+    has_known_powers: bool = False
+
+    async def with_powers(self, key: OperatorSetId) -> "Exposure":
+        """Read the slasher's role holders and terms. Raises ChainError."""
+        powers, terms = await self.slasher.powers(), await self.slasher.terms(key)
+        return replace(self, powers=powers, terms=terms, has_known_powers=True)
 
     @property
     def unchecked_accounts(self) -> tuple[Address, ...]:
@@ -33,6 +39,11 @@ class Exposure:
         """Return sentences about the stake, which they call "it"."""
         start = f"From block {self.from_block:,} on: " if self.from_block else ""
         fate = f"paid to {self.recipient}" if self.recipient else "burned"
+        if not self.has_known_powers:
+            return (
+                f"{start}The powers of {self.slasher.address} could not be read, and may be unlimited. "
+                f"Slashed stake is {fate}."
+            )
         if accounts := self.unchecked_accounts:
             return f"{start}{_either(accounts)} can slash all of it, without a veto window. Slashed stake is {fate}."
         powers, terms = self.powers, self.terms
@@ -52,6 +63,11 @@ class Exposure:
 
 async def read_exposures(scope: SlashingScope, key: OperatorSetId) -> list[Exposure]:
     """Return the exposure to the current slasher, and then to a pending one. Raises ChainError."""
+    return [await each.with_powers(key) for each in await list_exposures(scope, key)]
+
+
+async def list_exposures(scope: SlashingScope, key: OperatorSetId) -> list[Exposure]:
+    """Like `read_exposures`, but ask only EigenLayer, which leaves the powers unknown."""
     chain, abi = scope.history.chain, load_contract("LocalAllocationManager")
     recipient = None
     # Older versions of EigenLayer lack these views.
@@ -59,13 +75,7 @@ async def read_exposures(scope: SlashingScope, key: OperatorSetId) -> list[Expos
         recipient = await chain.view_or_none(abi, scope.manager, "getRedistributionRecipient", key)
     current, pending = await read_slashers(chain, scope.manager, key)
     slashers = [(current, 0), pending] if pending else [(current, 0)]
-    exposures = []
-    for address, block in slashers:
-        slasher = Slasher(scope, address)
-        exposures.append(
-            Exposure(slasher, await slasher.powers(), await slasher.terms(key), recipient, block)
-        )
-    return exposures
+    return [Exposure(Slasher(scope, address), None, None, recipient, block) for address, block in slashers]
 
 
 def _either(accounts: tuple[Address, ...]) -> str:

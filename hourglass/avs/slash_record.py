@@ -26,10 +26,16 @@ class SlashRecord:
     changes: list[SlasherUpdate]
 
 
+async def first_recent_block(scope: SlashingScope) -> int:
+    """Return the start of the last 30 days, which hold every slash that can be executed. Raises ChainError."""
+    chain = scope.history.chain
+    return max(scope.likely_first, await estimate_span_start_block(chain, await chain.head(), SEARCH_SPAN))
+
+
 async def read_slash_record(scope: SlashingScope, key: OperatorSetId) -> SlashRecord:
     """Search the last 30 days. Raises ChainError."""
     history, head = scope.history, await scope.history.chain.head()
-    first = max(scope.likely_first, await estimate_span_start_block(history.chain, head, SEARCH_SPAN))
+    first = await first_recent_block(scope)
     slashed, updated = [
         await history.logs_since(first, scope.manager, (topic,))
         for topic in (OPERATOR_SLASHED, SLASHER_UPDATED)

@@ -72,8 +72,8 @@ class Slash:
     expires_at: int
     description: str
     """The accuser's own text, which proves nothing."""
-    is_proven: bool
-    """True if a genuine judge proposed the slash."""
+    is_proven: bool | None
+    """True if a genuine judge proposed the slash, or None if the judges are unknown."""
 
     def is_pending(self, now: int) -> bool:
         """Return True if the slash can still be executed."""
@@ -140,16 +140,24 @@ class Slasher:
         judges = tuple([account for account in accusers if await self._is_judge(account)])
         return Powers(admins, judges, tuple(each for each in accusers if each not in judges), vetoers)
 
-    async def slashes(self, key: OperatorSetId) -> list[Slash]:
-        """Return an operator set's slashes, oldest first."""
+    async def slashes(
+        self, key: OperatorSetId, since: int | None = None, limit: int | None = None
+    ) -> list[Slash]:
+        """Return an operator set's slashes, oldest first. Raises ValueError for more than `limit` proposals.
+
+        With `since`, no log before that block is needed, and the judges stay unknown.
+        """
         if (terms := await self.terms(key)) is None:
             return []
-        first = logs[0].block if (logs := await self._grants()) else 0
-        powers, proven = await self.powers(), set()
-        for judge in powers.judges if powers else ():
-            proven |= {log.topics[1] for log in await self._logs(JUDGE, judge, "Equivocated", first)}
-        slashes = []
-        for log in await self._logs(SLASHER, self.address, "SlashProposed", first):
+        first, proven = since, set()
+        if first is None:
+            first = logs[0].block if (logs := await self._grants()) else 0
+            for judge in powers.judges if (powers := await self.powers()) else ():
+                proven |= {log.topics[1] for log in await self._logs(JUDGE, judge, "Equivocated", first)}
+        proposals, slashes = await self._logs(SLASHER, self.address, "SlashProposed", first), []
+        if limit is not None and len(proposals) > limit:
+            raise ValueError(f"{self.address} has proposed more than {limit} slashes.")
+        for log in proposals:
             identifier = log.topics[1]
             (sentence,) = await self.scope.history.chain.view(
                 SENTENCE_OF, self.address, "sentenceOf", identifier
@@ -169,7 +177,7 @@ class Slasher:
                     ready_at,
                     expires_at,
                     text.decode(errors="replace"),
-                    identifier in proven,
+                    identifier in proven if since is None else None,
                 )
             )
         return slashes

@@ -16,7 +16,7 @@ from hourglass.cli.admin.every_chain import ChainsOption, Row, Site, finish, on_
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows
-from hourglass.cli.common.pending_check import CheckOption, require_complete_view
+from hourglass.cli.common.pending_check import CheckOption, IgnoreOption, parse_ignored, require_complete_view
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.common.timestamps import format_timestamp
@@ -141,6 +141,7 @@ async def status(
     context: Context,
     chain: ChainsOption = None,
     check: CheckOption = False,
+    ignore: IgnoreOption = None,
     since: Annotated[
         str,
         typer.Option(
@@ -154,7 +155,7 @@ async def status(
     With --check, the command also lists the pending proposals of every trust policy that the guardian can veto. Anyone
     can deploy a policy that names the guard. To watch a single policy, use `hourglass policy show --check`.
     """
-    cache = LogCache.of_user(print_note)
+    cache, ignored = LogCache.of_user(print_note), parse_ignored(ignore)
 
     async def step(site: Site) -> Row:
         guard = await _require_guard(site)
@@ -173,7 +174,7 @@ async def status(
             "last resumed": format_timestamp(resumed_at) if resumed_at else "",
             "can resume at": format_timestamp(resumes_at) if resumes_at else "",
             **(
-                {"proposals": await _read_proposals(History(site.chain, cache), guardian, since)}
+                {"proposals": await _read_proposals(History(site.chain, cache), guardian, since, ignored)}
                 if check
                 else {}
             ),
@@ -191,10 +192,11 @@ async def status(
     finish(rows, output, is_pending=bool(proposals))
 
 
-async def _read_proposals(history: History, guardian: Address, since: str) -> list[Row]:
+async def _read_proposals(history: History, guardian: Address, since: str, ignored: set[str]) -> list[Row]:
     head = await history.chain.head()
     first = await first_block_since(history.chain, head, parse_since(since, head.timestamp))
-    if not (proposals := await find_proposals(history, guardian, first, head.timestamp)):
+    found = await find_proposals(history, guardian, first, head.timestamp)
+    if not (proposals := [each for each in found if str(each.policy) not in ignored]):
         await require_complete_view(history.chain, first)
     return [
         {

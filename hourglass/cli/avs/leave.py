@@ -137,6 +137,11 @@ def _show(output: Format, operator: Address, sent: list[str], departure: "Depart
         print_rows(output, "Running executions that count the operator's stake", executions)
     for wait in departure.waits:
         print_wrapped(f"Waiting for {wait.subject}: {wait.text}")
+    if departure.slashable_until:
+        print_wrapped(
+            f"You can be accused until {departure.slashable_until}. Before you stop the agent and its alerts, run "
+            "`hourglass evidence slashes AVS/SET --check --network agent.yaml` from cron."
+        )
     agent = (
         "Keep the agent running" if departure.needs_agent else "These operator sets no longer need the agent"
     )

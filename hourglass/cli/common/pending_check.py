@@ -6,6 +6,7 @@ import typer
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.history_probes import require_logs_of
+from hourglass.cli.common.arguments import parse_address_argument
 
 CheckOption = Annotated[
     bool,
@@ -14,6 +15,18 @@ CheckOption = Annotated[
         help="For cron: exit with 5 if anything is pending, with 0 if nothing is, and with 1 to 4 if that is unknown.",
     ),
 ]
+IgnoreOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="ADDRESS",
+        help="With --check, do not exit with 5 for this stranger's policy or reviewed change of slasher. Repeatable.",
+    ),
+]
+
+
+def parse_ignored(texts: list[str] | None) -> set[str]:
+    """Return the addresses of `--ignore` as rows show them. Raises ConfigError."""
+    return {str(parse_address_argument(text)) for text in texts or ()}
 
 
 async def require_complete_view(chain: EvmChain, first_block: int | None = None) -> None:

@@ -1,18 +1,21 @@
 """Connects the `evidence` commands to an operator set's slashers, and formats their slashes."""
 
-from contextlib import AsyncExitStack
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.avs.exposure import Exposure, read_exposures
+from hourglass.avs.exposure import Exposure, list_exposures
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.networks import stake_settings
 from hourglass.avs.payouts import Payout, read_payouts
+from hourglass.avs.slash_record import first_recent_block
 from hourglass.avs.slasher import Slash, SlashingScope
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
+from hourglass.chain.history_probes import require_logs_of
 from hourglass.chain.slashing import Stage
 from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS
@@ -24,12 +27,16 @@ from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.reasons import RETRYABLE_RPC_REASONS
+from hourglass.secrets.redaction import redact
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,
     OperatorSetId,
 )
+
+MAX_UNVERIFIED_PROPOSALS = 100
+"""The limit for a pending slasher that may be any contract. A log costs it little gas, and the vetoer two requests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +48,8 @@ class SlashedSet:
     chain: EvmChain
     key: OperatorSetId
     exposures: list[Exposure]
-    unreadable: set[Address] = field(default_factory=set)
-    """The slashers whose slashes `read` had to leave out."""
+    unreadable: set[tuple[Address, str]] = field(default_factory=set)
+    """What could not be read: a slasher, with "powers" or "slashes"."""
 
     @property
     def exposure(self) -> Exposure:
@@ -53,6 +60,9 @@ class SlashedSet:
     async def open(cls, context: AccountContext, key: OperatorSetId) -> "SlashedSet":
         """Connect to the stake chain. Raises ChainError, or ConfigError if no slasher has terms for the set."""
         slashed = await cls.connect(context, key)
+        if not slashed.exposure.has_known_powers:
+            # An accusation depends on the current slasher's terms, so their failure must surface.
+            slashed.exposures[0] = await slashed.exposure.with_powers(key)
         slashed.require_terms()
         return slashed
 
@@ -78,10 +88,29 @@ class SlashedSet:
             )
         registrar = contracts.key_registrar
         (manager,) = await chain.view(load_contract("LocalKeyRegistrar"), registrar, "allocationManager")
-        exposures = await read_exposures(
-            await SlashingScope.find(source, chain, manager, registrar, cache), key
-        )
-        return cls(context, settings, chain, key, exposures)
+        scope = await SlashingScope.find(source, chain, manager, registrar, cache)
+        slashed = cls(context, settings, chain, key, await list_exposures(scope, key))
+        for index, each in enumerate(slashed.exposures):
+            with slashed._isolate(each, "powers"):
+                known = await each.with_powers(key)
+                if known.terms and known.powers is None:
+                    # A genuine slasher looks the same if its first logs were pruned.
+                    await require_logs_of(chain, scope.likely_first)
+                slashed.exposures[index] = known
+        return slashed
+
+    @contextmanager
+    def _isolate(self, exposure: Exposure, subject: str) -> Iterator[None]:
+        """Keep one slasher's failure from blocking the vetoes in the other. The owner can name any contract."""
+        try:
+            yield
+        except (ChainError, ValueError, TypeError, IndexError) as error:
+            is_outage = isinstance(error, ChainError) and error.reason in RETRYABLE_RPC_REASONS
+            # A pending slasher can also cause what looks like an outage, with a call that times out.
+            if not exposure.from_block and (is_outage or exposure.powers is not None):
+                raise
+            self.unreadable.add((exposure.slasher.address, subject))
+            print_note(redact(f"! The {subject} of {exposure.slasher.address} cannot be read: {error}"))
 
     def require_terms(self) -> None:
         """Raise ConfigError unless a slasher has terms for the set."""
@@ -110,17 +139,10 @@ class SlashedSet:
         """
         found: list[Slash] = []
         for each in self.exposures:
-            try:
-                found += await each.slasher.slashes(self.key)
-            except (ChainError, ValueError, TypeError, IndexError) as error:
-                # The owner can name any contract, which must not block the vetoes in a genuine slasher.
-                is_outage = isinstance(error, ChainError) and error.reason in RETRYABLE_RPC_REASONS
-                if each.powers is not None or is_outage:
-                    raise
-                self.unreadable.add(each.slasher.address)
-                print_note(
-                    f"! The slashes of {each.slasher.address} cannot be read: it is no genuine slasher."
-                )
+            with self._isolate(each, "slashes"):
+                since = None if each.has_known_powers else await first_recent_block(each.slasher.scope)
+                limit = MAX_UNVERIFIED_PROPOSALS if each.from_block and each.powers is None else None
+                found += await each.slasher.slashes(self.key, since, limit)
         return found, (await self.chain.head()).timestamp
 
 
@@ -148,7 +170,7 @@ def slash_fields(slash: Slash, now: int) -> dict[str, Any]:
         "id": "0x" + slash.id.hex(),
         "operator": str(slash.operator),
         "slasher": str(slash.slasher),
-        "basis": "proof" if slash.is_proven else "ruling",
+        "basis": {True: "proof", False: "ruling", None: "unknown"}[slash.is_proven],
         "state": slash_state(slash, now),
         "veto until": format_timestamp(slash.executable_at),
         "expires": format_timestamp(slash.expires_at),

@@ -14,9 +14,9 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.common.pending_check import CheckOption, require_complete_view
+from hourglass.cli.common.pending_check import CheckOption, IgnoreOption, parse_ignored, require_complete_view
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.operators.slashed_set import SlashedSet, slash_fields
+from hourglass.cli.operators.slashed_set import SlashedSet, slash_fields, slash_state
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import RevertedError
 from hourglass.operations.safe_mode import is_for_safe
@@ -41,6 +41,7 @@ async def slashes(
         ),
     ] = False,
     check: CheckOption = False,
+    ignore: IgnoreOption = None,
     yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
@@ -52,7 +53,9 @@ async def slashes(
 
     The command also lists the last 30 days' executed slashes and changes of slasher, whoever the slasher was. For
     --check, these are pending: a slash that can still be vetoed or executed, a due payout, and a pending slasher.
+    If a slasher cannot be read completely, a listing shows the rest, and exits with 1.
     """
+    ignored = parse_ignored(ignore)
     # With --safe, the chain is a simulation, whose logs must not be cached.
     cache = None if is_for_safe() else LogCache.of_user(print_note)
     slashed = await SlashedSet.connect(context, parse_operator_set(operator_set), cache)
@@ -68,7 +71,7 @@ async def slashes(
     payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
     record = await read_slash_record(slashed.exposure.slasher.scope, slashed.key)
     executed, changes = list(map(_executed_fields, record.slashes)), await _change_rows(slashed, record)
-    if not (executed or changes or payouts):
+    if not (executed or changes or payouts or slashed.unreadable):
         slashed.require_terms()
     if output is Format.json:
         fields |= {"executed": executed, "slasher changes": changes}
@@ -83,14 +86,18 @@ async def slashes(
     if rejections:
         raise typer.Exit(Exit.FAILED)
     if check:
+        changes = [row for row in changes if row["slasher"] not in ignored]
         if any(row["state"] in ("pending", "due") for row in (*rows, *payouts, *changes)):
             raise typer.Exit(Exit.PENDING)
         await require_complete_view(slashed.chain, record.first_block)
-        if slashed.unreadable or slashed.exposure.terms is None:
+        if slashed.exposure.terms is None and not slashed.unreadable:
             print_note(
                 f"! {slashed.exposure.slasher.address} can slash without a proposal that this command sees."
             )
             raise typer.Exit(Exit.FAILED)
+    # A veto or an execution must succeed regardless, or a Safe would get no batch.
+    if slashed.unreadable and (check or not (veto or execute)):
+        raise typer.Exit(Exit.FAILED)
 
 
 async def _change_rows(slashed: SlashedSet, record: SlashRecord) -> list[dict[str, Any]]:
@@ -122,7 +129,7 @@ def _executed_fields(slash: ExecutedSlash) -> dict[str, Any]:
 
 
 async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
-    found, _ = await slashed.read()
+    found, now = await slashed.read()
     wanted = {text.lower() for text in identifiers}
     if unknown := sorted(wanted - {"0x" + slash.id.hex() for slash in found}):
         raise invalid_config_error(
@@ -140,7 +147,16 @@ async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
         if powers is None or account in powers.vetoers:
             chosen.append(slash)
     payer = slashed.payer("vetoer", tuple(sorted(vetoers)))
-    if remaining := [slash for slash in chosen if slash.stage is not Stage.VETOED]:
+    remaining = [slash for slash in chosen if slash.stage is not Stage.VETOED]
+    # An ID whose window has closed in one slasher must not block its veto in the other.
+    vetoable = [slash for slash in remaining if slash_state(slash, now) == "pending"]
+    vetoable_ids = {slash.id for slash in vetoable}
+    remaining = vetoable + [slash for slash in remaining if slash.id not in vetoable_ids]
+    if is_for_safe() and len({slash.slasher for slash in remaining}) > 1:
+        # A batch reverts as a whole, so the pending slasher could undo the vetoes in the current one.
+        remaining = [slash for slash in remaining if slash.slasher == remaining[0].slasher]
+        print_note("! This batch covers one of two slashers. Execute it, then run the command again.")
+    if remaining:
         require_consent(f"Veto {len(remaining)} slashes? Their evidence cannot be used again.", yes)
     for slash in remaining:
         await payer.send(exposures[slash.slasher].slasher.call("veto", slash.id), "Vetoing")
@@ -157,6 +173,8 @@ async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
             rejections.append({"step": label, "error": str(error)})
 
     found, now = await slashed.read()
+    if (slasher.address, "slashes") in slashed.unreadable:
+        rejections.append({"step": "Reading the slashes", "error": f"{slasher.address} cannot be read."})
     for slash in found:
         if slash.slasher == slasher.address and slash.is_pending(now) and slash.executable_at <= now:
             await send(slasher.call("execute", slash.id), f"Slashing {slash.operator}")

@@ -169,6 +169,8 @@ async def test_cron_learns_of_each_proposal_that_the_guardian_can_veto(
     assert shown["admitted at"] == rows[0]["proposals"][0]["veto until"]
     assert there in await cron_mail("trust-policies.md", user.folder)
     await user.ask("guardian", "status", code=0)
+    await user.ask(*check, "--ignore", here, code=5)
+    await user.ask(*check, "--ignore", here.lower(), "--ignore", there, code=0)
 
     user.settings["chains"][0]["rpc_url"] = CLOSED_URL
     assert states(await user.ask(*check, code=5)) == ["running", "failed"]

@@ -16,6 +16,7 @@ from avs_operators import first_run, join
 from cron_lines import cron_mail
 from forked import hourglass_program
 from integration.cli.test_avs_slashing import DAY_S, RECIPIENT, WINDOW_S, Drill, start_drill
+from typer.testing import CliRunner
 from waiting import eventually
 from webhook_receiver import TOKEN, Pager, open_pager
 
@@ -23,8 +24,11 @@ from agent.slashing.notices import ACCUSED, MAX_NOTICES, SLASHER_CHANGED, SLASHE
 from agent.slashing.watch import SetWatch
 from hourglass.avs.deployment import MANAGER
 from hourglass.avs.slasher import SLASHER, WAD, Slasher
+from hourglass.chain.block_time import BlockSpan
 from hourglass.chain.codec import load_contract
+from hourglass.chain.event_reader import EventReader
 from hourglass.chain.port import ChainLog
+from hourglass.cli.app import app
 from hourglass.errors import ChainError
 from hourglass.monitoring.metrics import Metric
 from hourglass.reasons import Reason
@@ -36,6 +40,8 @@ from hourglass.workflow.identifiers import Address
 pytestmark = pytest.mark.processes
 
 GUIDE = "slashing-and-rewards.md"
+FAILS_WITH_AMPLE_GAS = "0x620f42405a10600d575b6009565b60205ff3"
+"""Returns a word if it has less than a million gas, and otherwise burns all gas."""
 
 
 @pytest.fixture
@@ -48,7 +54,7 @@ def manager_of(drill: Drill) -> Address:
     return Address.parse(str(drill.launch.rehearsal.addresses.allocation_manager))
 
 
-async def accuse(drill: Drill, name: str, number: int) -> str:
+async def accuse(drill: Drill, name: str, number: int, slasher: Address | None = None) -> str:
     ruling = (
         drill.key,
         drill.launch.address(name),
@@ -57,7 +63,7 @@ async def accuse(drill: Drill, name: str, number: int) -> str:
         "false",
     )
     await drill.launch.send(
-        drill.launch.account("arbiter"), SLASHER, drill.contracts["slasher"], "slash", *ruling
+        drill.launch.account("arbiter"), SLASHER, slasher or drill.contracts["slasher"], "slash", *ruling
     )
     return f"0x{number:064x}"
 
@@ -120,6 +126,8 @@ async def test_a_joined_agent_alerts_its_operator_and_the_alerts_commands_work(
         # Leaving in the stated block protects the stake, and one block later would not.
         await mine_to(drill, int(pending["labels"]["block"]) - 1)
         assert (await follow(pending, 1, "-y"))["slashable until block"] == change["from block"] - 1
+        again = await asyncio.to_thread(CliRunner().invoke, app, ["avs", "leave", str(file), "-y"])
+        assert "You can be accused until" in again.output
         await drill.pass_time(WINDOW_S)
         assert await drill.execute_slashes() == ["executed"]
         await mine_to(drill, change["from block"])
@@ -208,6 +216,8 @@ async def test_accusations_survive_floods_reorgs_restarts_and_failed_reads(drill
         )
 
     # A pending slasher that burns all gas, or that has terms but unreadable slashes, blocks no listing.
+    await anvil.request("anvil_setCode", str(RECIPIENT), FAILS_WITH_AMPLE_GAS)
+    assert ruled in str(await drill.evidence("slashes", str(drill.key), "--check", code=5))
     for code in ("0xfe", "0x5b5f56"):
         await anvil.request("anvil_setCode", str(RECIPIENT), code)
         assert await Watcher(drill).read() == [proven, ruled]
@@ -227,3 +237,68 @@ async def test_accusations_survive_floods_reorgs_restarts_and_failed_reads(drill
         == watcher.shown(SLASHER_CHANGED, "slasher")
         == []
     )
+
+
+async def test_a_change_of_terms_hides_no_accusation_and_blocks_no_veto(drill: Drill) -> None:
+    launch, listing = drill.launch, ("slashes", str(drill.key))
+    launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "100%"})
+    await launch.settle()
+    async with launch.open() as deployment:
+        pending = deployment.stake.addresses["slasher"]
+
+    async def veto(identifier: str) -> list[str]:
+        answer = await drill.evidence(*listing, "--veto", identifier, "-y", key="guardian")
+        return [row["state"] for row in answer["slashes"] if row["id"] == identifier]
+
+    reused = await accuse(drill, "operator-1", 1)
+    await drill.pass_time(WINDOW_S)
+    assert await drill.execute_slashes() == ["executed"]
+    await accuse(drill, "operator-2", 1, pending)
+    assert await veto(reused) == ["executed", "vetoed"]
+
+    await drill.evidence(*listing, "--check", code=5)
+    await drill.evidence(*listing, "--check", "--ignore", str(pending))
+    shared = await accuse(drill, "operator-3", 2, pending)
+    await drill.evidence(*listing, "--check", "--ignore", str(pending), code=5)
+
+    await accuse(drill, "operator-3", 2)
+    with patch("hourglass.cli.operators.slashes.is_for_safe", return_value=True):
+        assert await veto(shared) == ["vetoed", "pending"]
+        assert await veto(shared) == ["vetoed", "vetoed"]
+
+    # An unverified pending slasher with too many proposals is left out, which the exit code shows.
+    with (
+        patch("hourglass.cli.operators.slashed_set.MAX_UNVERIFIED_PROPOSALS", 1),
+        patch.object(Slasher, "powers", AsyncMock(return_value=None)),
+    ):
+        assert await veto(await accuse(drill, "operator-4", 3)) == ["vetoed"]
+        await drill.evidence(*listing, "--check", "--ignore", str(pending), code=1)
+
+
+async def test_the_alerts_command_needs_no_older_logs_than_the_agent(
+    drill: Drill, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kept, logs_matching = (await drill.chain.head()).number, EventReader.logs_matching
+    await drill.submit_double_signature("operator-2")
+    span = BlockSpan(0, (await drill.chain.head()).number - kept)
+    monkeypatch.setattr("hourglass.avs.slash_record.SEARCH_SPAN", span)
+
+    async def silent(reader: EventReader, *query: Any) -> Any:
+        return tuple(log for log in await logs_matching(reader, *query) if log.block >= kept)
+
+    async def refusing(reader: EventReader, *query: Any) -> Any:
+        if query[-2] < kept:
+            raise ChainError(Reason.ENDPOINT_REFUSED)
+        return await logs_matching(reader, *query)
+
+    # A search always includes the blocks that a reorg could replace.
+    monkeypatch.setattr("hourglass.avs.history.REORG_MARGIN_BLOCKS", 0)
+    for pruned in (silent, refusing):
+        monkeypatch.setattr(EventReader, "logs_matching", pruned)
+        answer = await drill.evidence("slashes", str(drill.key), "--check", code=5)
+        assert "could not be read" in answer["allocated stake"]
+        assert [(row["state"], row["basis"]) for row in answer["slashes"]] == [("pending", "unknown")]
+    monkeypatch.setattr(EventReader, "logs_matching", silent)
+    monkeypatch.setattr("hourglass.avs.slash_record.SEARCH_SPAN", BlockSpan(0, span.min_blocks + 10))
+    await drill.pass_time(WINDOW_S)
+    assert await drill.execute_slashes() == ["executed"]
