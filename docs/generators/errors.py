@@ -111,6 +111,7 @@ SECTIONS = (
             "Owned.sol",
             "consumers/GuardedConsumer.sol",
             "consumers/BoundedPrices.sol",
+            "consumers/CheckedMeaning.sol",
             "consumers/LatestRound.sol",
             "consumers/GuardedStream.sol",
             "consumers/KeyedFeed.sol",

@@ -937,7 +937,7 @@ async def test_a_results_feeds_take_its_decimals_and_a_rollback_restores_the_mat
     assert "has 2 decimals, and 'rate' states 18, so the feed will reject" in await author.refusal()
     feed["replaces"] = list(old.values())
     assert sum("decimals 18" in step["step"] for step in (await author.publish())["plan"]) == len(CHAINS)
-    await author.user.ask(*ROLLBACK)
+    assert "feeds with 18 will reject" in " ".join((await author.user.run(*ROLLBACK)).output.split())
     assert await author.connected() == (3, old)
 
 
