@@ -116,7 +116,7 @@ BLOCKED_BY_NUMBER = Flaw(
 UNCHECKED_MEANING = Flaw(
     "The feed cannot check a value's phase name and decimals, so only the commands keep a release from rescaling it.",
     "State the feed's decimals on its phase. For the check on-chain, deploy a new policy and feed: "
-    "docs/upgrade.md#state-a-feeds-decimals.",
+    "docs/upgrade.md#state-the-decimals.",
 )
 REPLACE_PRICE_FEED = "Run `hourglass deploy price-feed` with the same policy. " + MOVE_READERS
 REPLACE_STREAM_FEED = "Run `hourglass deploy stream-feed` with the same policy. " + MOVE_READERS
