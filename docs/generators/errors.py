@@ -144,7 +144,7 @@ SECTIONS = (
     Section(
         "Gas deposits",
         "Errors of the `GasDeposits` contract. `StreamMeter` also reverts with `PaddedProof`.",
-        ("GasDeposits.sol", "libraries/MinimalProofs.sol"),
+        ("GasDeposits.sol", "libraries/MinimalProofs.sol", "libraries/UrgentUpdates.sol"),
     ),
     Section("Releases", "Errors of the `Releases` contract.", ("Releases.sol",)),
     Section(
