@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import combinations
+from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.distance_option import scale_distance
@@ -19,7 +20,7 @@ def compile_update_rules(option: object, decimals: int | None, where: str) -> Up
     """Return the option as one rule in the signed integer's units, or None if it is unset. Raises DefinitionError."""
     if option is None:
         return None
-    rules = option if isinstance(option, Sequence) else [option]
+    rules: Sequence[Any] = option if isinstance(option, Sequence) else [option]
     if not rules or not all(isinstance(rule, UpdateRule) for rule in rules):
         raise DefinitionError(
             f"{where}: `deliver_when` is {option!r:.80}; set when its feeds are updated with `{EXAMPLE}`, or with a "

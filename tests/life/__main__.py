@@ -34,7 +34,7 @@ COLUMNS = (
     "unannounced",
     "false alerts",
 )
-COLUMNS += ("top-ups", "simulated s", "CPU s")
+COLUMNS += ("crashes", "top-ups", "simulated s", "CPU s")
 
 
 def write(line):

@@ -9,6 +9,7 @@ from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.fees.gas_reserves import default_reserve_wei
 from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.devtools.simulator.network import derive_account
 from hourglass.extensions.schedules.contracts.budget import default_daily_limit
@@ -83,7 +84,11 @@ class Author:
         state, funding = self.chain.state, self.funding
         if any(self._low_accounts()):
             yield oracle.DEPOSIT_LOW
-        if funding.gas and (gas := state.models.get(GAS_DEPOSITS)) and gas.balance < funding.gas.deposit // 2:
+        if (
+            funding.gas
+            and (gas := state.models.get(GAS_DEPOSITS))
+            and gas.unreserved < (funding.gas.deposit - gas.reserve) // 2
+        ):
             yield oracle.DEPOSIT_LOW
 
     def _low_accounts(self):
@@ -152,6 +157,7 @@ class Author:
                 tuple(account.address for account in AGGREGATOR_ACCOUNTS),
                 budget.max_gas or gas_deposits.DEFAULT_MAX_GAS,
                 budget.interval_s,
+                default_reserve_wei(budget.deposit // 2, 0) if budget.reserve is None else budget.reserve,
             )
             self.chain.set_models({GAS_DEPOSITS: deposit})
 

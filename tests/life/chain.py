@@ -6,6 +6,7 @@ from copy import copy
 from dataclasses import dataclass, replace
 
 from hourglass.bls.signatures import default_backend
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.distant_network import DistantChain
@@ -121,6 +122,14 @@ class Chain:
         ]
         self._logs = [entry for entry in self._logs if entry[0] != is_orphaned]
         self._amend_head(logs=(*ledger.latest_block.logs, *logs))
+        self._credit_reimbursements()
+
+    def _credit_reimbursements(self):
+        """Show the gas deposit's payments in receipts, as its event does, because nodes' budgets count net costs."""
+        block = self.ledger.latest_block
+        for sent, receipt in zip(block.transactions, block.receipts, strict=True):
+            if receipt.succeeded and getattr(sent.call, "to", None) == GAS_DEPOSITS:
+                self.ledger._receipts[sent.tx_hash] = replace(receipt, credited_wei=receipt.cost_wei)
 
     def _amend_head(self, **changes):
         self.ledger._blocks[-1] = replace(self.ledger.latest_block, **changes)

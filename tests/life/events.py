@@ -1,15 +1,20 @@
-"""The ordinary events of a life. The seed orders them, and none is written for a template or for a known fault."""
+"""The ordinary events of a life. The seed orders them, except that every price oracle starts with a crash."""
 
+from contextlib import contextmanager
 from random import Random
 
+from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI
 from life.chain import now
 from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, WEEK
-from life.services import PriceService
+from life.oracle import GAS_UNPAID, NOTICE_S
+from life.services import CRASH_TIMES_S, RECOVERY, PriceOracle, PriceService
 from life.world import LAUNCHED_S, run_world
 
 TABLE_DELAYS_S = (0, 0, 0, 0, 10 * MINUTE, 25 * HOUR, 25 * HOUR, WEEK)
 """How late a weekly table can be. The last one is missed."""
 MEAN_GAP_S = 4 * DAY
+CRASH_FEE_WEI = 500 * GWEI - PRIORITY_FEE_WEI
+"""The base fee at which gas costs 500 gwei. Above that price, a default schedule does not start the next stream."""
 
 
 async def lasting(world, random, shortest_s, longest_s):
@@ -95,13 +100,46 @@ async def slots_are_missed(world, random):
         await world.sleep(3 * BLOCK_S)
 
 
+@contextmanager
+def base_fee(world, wei):
+    ledger = world.chain.ledger
+    usual, ledger.base_fee_wei = ledger.base_fee_wei, wei
+    try:
+        yield
+    finally:
+        ledger.base_fee_wei = usual
+
+
 async def gas_spikes(world, random):
-    usual, world.chain.ledger.base_fee_wei = (
-        world.chain.ledger.base_fee_wei,
-        random.choice((10, 50, 200)) * GWEI,
-    )
-    await lasting(world, random, 20 * MINUTE, 6 * HOUR)
-    world.chain.ledger.base_fee_wei = usual
+    with base_fee(world, random.choice((10, 50, 200)) * GWEI):
+        await lasting(world, random, 20 * MINUTE, 6 * HOUR)
+
+
+async def crash(world, random, after_s=0):
+    """Halve the price during a gas spike, which outlasts the recovery and a small move that nobody pays for."""
+    with base_fee(world, CRASH_FEE_WEI):
+        await world.sleep(after_s)
+        world.service.crash()
+        await world.sleep(CRASH_TIMES_S[RECOVERY])
+        world.service.demand(random)
+        await world.sleep(world.service.within_s + NOTICE_S + MINUTE)
+
+
+async def market_crashes(world, random):
+    await world.sleep(MINUTE)  # The feed catches up with a skipped stretch.
+    # After 45 minutes without an update, the bounds admit the new price without a halt.
+    await crash(world, random, random.choice((0, 10 * MINUTE, 45 * MINUTE)))
+
+
+async def market_slides_and_crashes(world, random):
+    """Let a falling price use up the gas deposit's daily limit first."""
+    with base_fee(world, 200 * GWEI):
+        for _ in range(60):
+            world.service.move_to(99)
+            await world.sleep(random.uniform(40, 50))
+            if GAS_UNPAID in world.current:
+                break
+        await crash(world, random)
 
 
 async def operators_leave(world, random):
@@ -160,6 +198,7 @@ EVENTS = (
     release_is_published,
 )
 SOURCE_EVENTS = (source_is_slow, sources_fail)
+CRASH_EVENTS = (market_crashes, market_slides_and_crashes)
 
 
 async def transport_tables(world, random, table_age_s):
@@ -177,6 +216,10 @@ async def run_events(world, random, mean_gap_s):
     """Run every kind of event once, in random order, and then again. Work arrives between half of them."""
     kinds = EVENTS + SOURCE_EVENTS * isinstance(world.service, PriceService)
     await world.until(LAUNCHED_S)
+    if isinstance(world.service, PriceOracle):
+        kinds += CRASH_EVENTS
+        world.log(f"event: {market_slides_and_crashes.__name__}")
+        await market_slides_and_crashes(world, Random(random.random()))
     while True:
         for event in random.sample(kinds, len(kinds)):
             await lasting(world, random, 10 * MINUTE, 2 * mean_gap_s)

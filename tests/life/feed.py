@@ -170,8 +170,9 @@ class GasDeposit:
             raise revert_error("GasPriceAboveCap", self.max_gas_price, gas_price_wei)
         if (feed := state.models[address].updated(state, proof, now)).stored == state.models[address].stored:
             raise revert_error("FeedNotAdvanced", address)
-        if cost > self.available(now, sender):
-            raise revert_error("GasDepositTooSmall", self.available(now, sender), cost)
+        for error, relayer in (("GasDepositTooSmall", None), ("RelayerShareSpent", sender)):
+            if cost > self.available(now, relayer):
+                raise revert_error(error, self.available(now, relayer), cost)
         signed_at = feed.rejected_at or feed.time
         paid = replace(self.after_paying(sender, cost, now), paid_at=max(due_at, min(signed_at, now)))
         return {address: feed, GAS_DEPOSITS: paid}

@@ -1,4 +1,4 @@
-"""Puts three faults of release 0.7.0 back, to show that a seeded life finds each without a scenario for it."""
+"""Puts four faults of release 0.7.0 back, to show that a seeded life finds each."""
 
 from contextlib import contextmanager
 from dataclasses import replace
@@ -45,8 +45,13 @@ def feed_limits_that_no_node_reads():
         yield
 
 
+def deposit_without_a_reserve():
+    return patch("life.author.default_reserve_wei", lambda *_: 0)
+
+
 OLD_FAULTS = {
     "reboots": signatures_dated_from_the_start,
     "daily-limit": limit_of_eight_starts,
     "feed-limits": feed_limits_that_no_node_reads,
+    "no-reserve": deposit_without_a_reserve,
 }

@@ -62,7 +62,12 @@ TABLE_TOO_OLD = Cause(
     is_foreseeable=True,
 )
 DEPOSIT_LOW = Cause("a deposit is low", "ScheduleRunsDry|GasDepositLow")
-GAS_UNPAID = Cause("gas costs more than the author has agreed to pay", "FeedUnpaid", is_obstacle=True)
+RESERVE_LOW = Cause("the reserve could not pay for a halt", "FeedReserveLow")
+AGGREGATORS_POOR = Cause("the aggregators could not advance the gas of a halt", "HaltUnaffordable")
+GAS_UNPAID = Cause(
+    "a due update costs more than the author has agreed to pay", "FeedUnpaid", is_obstacle=True
+)
+HALTED = Cause("the price is beyond the bounds of the halted feed", "FeedHalted", is_obstacle=True)
 SOURCES_DOWN = Cause(
     "most price sources are down",
     "StreamOperatorAbsent handler_failed|AgentMissesTicks|StreamIdle",
@@ -87,6 +92,10 @@ class Work:
     """The time of the event that causes the work, if one does."""
     retry_s: int = 0
     """The wait for the next occurrence, if the template does not retry one that an obstacle has spoiled."""
+    within_s: int | None = None
+    """The stated time, if it differs from the service's."""
+    despite: tuple = ()
+    """The obstacles that are no excuse."""
 
 
 @dataclass(frozen=True)
@@ -115,9 +124,10 @@ def format_time(time: float) -> str:
 
 def deadline_of(work: Work, within_s: int, periods) -> float:
     """Return the time by which the work must be done. `periods` is ordered by start."""
+    within_s = work.within_s or within_s
     deadline = work.due_at + within_s
     for period in periods:
-        if period.cause.is_obstacle and period.start <= deadline:
+        if period.cause.is_obstacle and period.cause not in work.despite and period.start <= deadline:
             deadline = max(deadline, period.end + RESUME_S + within_s + work.retry_s)
     return deadline
 
@@ -140,7 +150,7 @@ def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
             continue
         verdict.counts["due"] += 1
         if work.done_at <= deadline:
-            verdict.counts["on time" if work.done_at <= work.due_at + within_s else "held up"] += 1
+            verdict.counts["on time" if work.done_at <= deadline_of(work, within_s, ()) else "held up"] += 1
         elif work.done_at == inf and has_expired(work, periods):
             verdict.counts["expired"] += 1
         elif work.done_at == inf:
@@ -166,7 +176,7 @@ def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
 def _is_announced(period, works, within_s, firings, end) -> bool:
     times = [firing.at for firing in firings if re.match(period.cause.named_by, firing.text)]
     for work in works:
-        blocked_at = max(period.start, work.due_at + within_s)
+        blocked_at = max(period.start, deadline_of(work, within_s, ()))
         if blocked_at + NOTICE_S < min(period.end, work.done_at, end):
             if period.cause.is_foreseeable:
                 return any(period.start - 5 * DAY <= time <= blocked_at - FOREWARNING_S for time in times)

@@ -4,6 +4,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from contextlib import nullcontext, suppress
 from dataclasses import replace
+from itertools import count
 from math import inf
 from unittest.mock import patch
 
@@ -23,10 +24,15 @@ from hourglass.workflow.starting_event import decode_event_payload
 from life import oracle
 from life.chain import now
 from life.feed import UPDATE_GAS, Feed
-from life.launch import DAY, HOUR, MINUTE, OPERATOR_SET, load_template
+from life.launch import DAY, GWEI, HOUR, MINUTE, OPERATOR_SET, load_template
 from life.oracle import Work
 
 SOURCE_S = 0.1
+CURRENT_PRICE, HALT, RECOVERY = "a current price", "no price from before the crash", "a price after the crash"
+CRASH_TIMES_S = {HALT: MINUTE, RECOVERY: 42 * MINUTE}
+"""The stated times after a fall by half. The template's bounds admit it after eight periods of five minutes."""
+HALT_FUNDS_WEI = 2 * UPDATE_GAS * 500 * GWEI
+"""Funds below the cost of a halt and its end may raise an alert."""
 ERC20_TRANSFER = "Transfer(address indexed,address indexed,uint256)"
 
 
@@ -348,7 +354,7 @@ class PriceService(Service):
 
     def __init__(self, world):
         super().__init__(world)
-        self.dollars, self.source_delays_s = 5_000, {}
+        self.dollars, self.source_delays_s = 100_000, {}
         _, source, limits, _, bounds, *_ = self.project.contracts[self.feed_name]
         self.feed = Feed(getattr(self.code, "FEED", None), source[-1], 1, limits[-1], *bounds[:4])
 
@@ -374,25 +380,36 @@ class PriceService(Service):
         return httpx.Response(200, json={"price": self.dollars})
 
     def demand(self, random):
-        self.dollars = self.dollars * random.choice((98, 99, 101, 102)) // 100
-        if not self.outstanding:
-            self.add_work("a current price", now())
+        self.move_to(random.choice((98, 99, 101, 102)))
+
+    def move_to(self, percent):
+        self.dollars = self.dollars * percent // 100
+        if not self.awaits(CURRENT_PRICE):
+            self.add_work(CURRENT_PRICE, now())
+
+    def awaits(self, what):
+        return [work for work in self.outstanding if work.what == what]
+
+    @property
+    def true_price(self):
+        return self.dollars * 10 ** self.project.workflow.phases[0].decimals
 
     def causes(self):
         if list(self.source_delays_s.values()).count(None) > 1:
             yield oracle.SOURCES_DOWN
 
     def compare(self, price, signed_at, block):
-        time, wanted = self.chain.time_of(block), self.dollars * 10**self.code.DECIMALS
-        if abs(price - wanted) * 200 <= price and block.header.timestamp - signed_at <= self.max_age_s:
+        time, wanted = self.chain.time_of(block), self.true_price
+        if abs(price - wanted) * 200 < price and block.header.timestamp - signed_at <= self.max_age_s:
             for work in self.outstanding:
                 self.finish(work, time)
-        elif not self.outstanding and block.state.executions:
-            self.works.append(Work("a current price", time))
+        elif not self.awaits(CURRENT_PRICE) and block.state.executions:
+            self.works.append(Work(CURRENT_PRICE, time))
 
 
 class PriceOracle(PriceService):
     template, feed_name, max_age_s = ("price-oracle",), "Feed", HOUR
+    crashed_at = -inf
 
     def __init__(self, world):
         super().__init__(world)
@@ -402,9 +419,25 @@ class PriceOracle(PriceService):
     def _gas_price(self):
         return self.chain.ledger.base_fee_wei + refunded_tip(self.chain.ledger.base_fee_wei)
 
+    def crash(self):
+        """Halve the price. Neither the gas price nor the deposit's limits excuse a late halt or recovery."""
+        self.move_to(50)
+        self.crashed_at = now()
+        for what, within_s in CRASH_TIMES_S.items():
+            self.works.append(
+                Work(what, now(), within_s=within_s, despite=(oracle.GAS_UNPAID, oracle.HALTED))
+            )
+            self.world.wake_at(now() + within_s)
+
     def on_block(self, block):
         feed = block.state.models[self.feed.address]
-        self.compare(feed.price, feed.time, block)
+        if feed.rejected_at:
+            for work in self.awaits(HALT):
+                self.finish(work, self.chain.time_of(block))
+            times = count(feed.opened_at, feed.change_period_s)
+            allowed_at = next(time for time in times if feed.allows(self.true_price, time))
+            self.world.wake_at(allowed_at - self.chain.epoch)
+        self.compare(*feed.stored, block)
 
     def on_skip(self, start, end):
         """Charge the gas deposit for the heartbeats that a working feed would have had."""
@@ -418,10 +451,21 @@ class PriceOracle(PriceService):
 
     def causes(self):
         yield from super().causes()
-        if deposit := self.chain.state.models.get(GAS_DEPOSITS):
-            left = deposit.available(self.chain.ledger.head.timestamp)
-            is_limit_spent = left < deposit.balance and left < 4 * UPDATE_GAS * self._gas_price
-            if is_limit_spent or self._gas_price > deposit.max_gas_price:
+        feed, time = self.chain.state.models[self.feed.address], self.chain.ledger.head.timestamp
+        if (deposit := self.chain.state.models.get(GAS_DEPOSITS)) is None:
+            return
+        if deposit.reserve_left(time) < HALT_FUNDS_WEI:
+            yield oracle.RESERVE_LOW
+        if self.chain.ledger.balance_wei < HALT_FUNDS_WEI:
+            yield oracle.AGGREGATORS_POOR
+        if feed.rejected_at and not feed.allows(self.true_price, time):
+            yield oracle.HALTED
+        elif self.outstanding:
+            left = deposit.available(time)
+            # Only a crash on top of a whole daily limit may empty the deposit before the author's top-up.
+            is_limited = left < deposit.unreserved or now() < self.crashed_at + DAY
+            is_spent = is_limited and left < 4 * UPDATE_GAS * self._gas_price
+            if is_spent or self._gas_price > deposit.max_gas_price:
                 yield oracle.GAS_UNPAID
 
 

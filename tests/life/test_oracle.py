@@ -5,7 +5,18 @@ from math import inf
 import pytest
 
 from life.launch import DAY, HOUR
-from life.oracle import BUS_DOWN, NODE_DOWN, RESUME_S, TABLE_LATE, TABLE_TOO_OLD, Firing, Period, Work, judge
+from life.oracle import (
+    BUS_DOWN,
+    GAS_UNPAID,
+    NODE_DOWN,
+    RESUME_S,
+    TABLE_LATE,
+    TABLE_TOO_OLD,
+    Firing,
+    Period,
+    Work,
+    judge,
+)
 
 WITHIN_S = 60
 OUTAGE = [Period(BUS_DOWN, DAY, DAY + HOUR)]
@@ -35,6 +46,16 @@ def test_the_verdict_on_one_piece_of_work(done_after_s, periods, alerts, found):
     verdict = judge([Work("work", DAY, DAY + done_after_s)], WITHIN_S, [], periods, firings, 2 * DAY)
     assert verdict.counts.keys() == {"due", *found}
     assert len(verdict.faults) == len(found - {"on time", "held up"})
+
+
+@pytest.mark.parametrize(
+    ("cause", "done_after_s", "found"),
+    [(GAS_UNPAID, 30, "on time"), (GAS_UNPAID, 31, "late"), (BUS_DOWN, 31, "held up")],
+)
+def test_urgent_work_has_its_own_time_and_fewer_excuses(cause, done_after_s, found):
+    work = Work("a halt", DAY, DAY + done_after_s, within_s=30, despite=(GAS_UNPAID,))
+    verdict = judge([work], WITHIN_S, [], [Period(cause, DAY, DAY + HOUR)], [], 2 * DAY)
+    assert verdict.counts.keys() == {"due", found}
 
 
 def test_an_effect_without_work_is_a_fault():

@@ -7,8 +7,10 @@ from random import Random
 import pytest
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
-from life.events import reboot
+from life.events import crash, reboot
 from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
+from life.old_faults import deposit_without_a_reserve
+from life.services import HALT
 from life.world import LAUNCHED_S, run_world
 
 pytestmark = pytest.mark.slow
@@ -182,15 +184,30 @@ def test_a_feed_that_its_deposit_does_not_pay_raises_an_alert_and_resumes():
     assert not undone(world)
 
 
-def test_a_low_gas_deposit_raises_an_alert_while_the_feed_still_works():
+def test_a_crash_halts_the_feed_although_its_stream_had_to_restart_during_the_spike():
     async def script(world):
-        world.chain.set_models(
-            {GAS_DEPOSITS: replace(world.chain.state.models[GAS_DEPOSITS], balance=ETHER // 2)}
-        )
+        await world.until(DAY)
+        await crash(world, Random(0), after_s=4 * MINUTE)
+
+    world = run("price-oracle", script, DAY + 3 * MINUTE)
+    assert len(world.chain.state.executions) == 2
+    assert alerts_of(world) == {"FeedHalted"}
+
+
+def test_a_life_finds_a_crash_that_no_reserve_pays_for():
+    with deposit_without_a_reserve(), pytest.raises(AssertionError, match=f"missed: {HALT}"):
+        run("price-oracle", lambda world: crash(world, Random(0)), 6 * BLOCK_S)
+
+
+def test_low_funds_for_gas_raise_alerts_while_the_feed_still_works():
+    async def script(world):
+        deposit = world.chain.state.models[GAS_DEPOSITS]
+        world.chain.set_models({GAS_DEPOSITS: replace(deposit, balance=ETHER // 2, reserve=ETHER // 10)})
+        world.chain.ledger.balance_wei = ETHER // 10
         await demand(world)
 
     world = run("price-oracle", script, 15 * MINUTE)
-    assert alerts_of(world) == {"GasDepositLow"}
+    assert alerts_of(world) == {"GasDepositLow", "FeedReserveLow", "HaltUnaffordable"}
     assert count_on_time(world) == 2
 
 

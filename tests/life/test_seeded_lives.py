@@ -14,3 +14,4 @@ def test_a_short_life_has_no_fault(template, days):
     verdict = run_life(template, seed=0, days=days, mean_gap_s=8 * HOUR)
     assert not verdict.faults, "\n".join(verdict.faults)
     assert verdict.counts["on time"] > 0
+    assert (verdict.counts["crashes"] > 0) == (template == "price-oracle")

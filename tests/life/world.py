@@ -31,7 +31,7 @@ from life.launch import (
     WEEK,
 )
 from life.nodes import AGGREGATOR_ACCOUNTS, OPERATOR_KEYS, Aggregator, Operator
-from life.services import SERVICES
+from life.services import HALT, SERVICES
 
 TOLERATED_TABLE_AGE_S = WEEK + DAY + 2 * HOUR
 """A table that is a day late is no obstacle, whatever the template."""
@@ -198,6 +198,7 @@ class World:
         for time, text in self.crashes:
             verdict.add_fault("node errors", time, text)
         verdict.counts.update({"top-ups": self.author.top_ups, "simulated s": end - self.skipped_s})
+        verdict.counts["crashes"] = sum(work.what == HALT for work in service.works)
         return verdict
 
     @contextmanager

@@ -114,6 +114,21 @@ def test_rules_that_cannot_work_are_rejected(rules: Any, returns: Any, words: st
         define(rules, returns)
 
 
+def test_a_distance_on_a_phase_with_decimals_is_in_the_units_of_the_handler() -> None:
+    rules = [hourly("1%", "BTC"), hourly(Decimal("0.0001"), "RATE")]
+    rule = rule_in(define(rules, dict[str, Decimal], decimals=8, tolerance="1%"))
+    assert [is_due(rule, "RATE", 0, new) for new in (9_999, 10_000)] == [False, True]
+    for share, words in ((50, "ambiguous"), (Decimal("1e-9"), "8 decimals"), (Decimal("1e70"), "int256")):
+        with pytest.raises(DefinitionError, match=words):
+            define(hourly(share), Decimal, decimals=8)
+
+
+def test_two_rules_with_100_keys_fit_beside_a_tolerance_and_decimals() -> None:
+    rules = [hourly("1%", *range(50)), hourly("0.5%", *range(50, 100))]
+    definition = define(rules, dict[str, Decimal], decimals=8, tolerance="1%", max_keys=1_000)
+    assert rule_in(definition).tiers == tuple(rules)
+
+
 def test_the_advice_for_rules_that_exceed_the_metadata_makes_a_release_fit() -> None:
     def rules(keys: int) -> list[UpdateRule]:
         return [hourly(("1%", 10**9), *range(start, keys, 16)) for start in range(16)]

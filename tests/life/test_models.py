@@ -1,0 +1,118 @@
+"""A life's models respond as the template's real feed and the real gas deposit do."""
+
+from dataclasses import dataclass, replace
+from types import SimpleNamespace
+
+import pytest
+from integration import test_shipped_settings as shipped
+from shared_chain import evm
+from transactions import transact
+
+from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
+from hourglass.errors import RevertedError
+from life.feed import UPDATE_GAS, Feed, GasDeposit
+from life.launch import DAY, ETHER, GWEI, MINUTE
+
+service = shipped.service
+ORDINARY, URGENT = "updateFeed", "updateFeedFromReserve"
+STEPS = (
+    # The wait, the price, the gas price in gwei, the function, and the error.
+    (MINUTE, 5_000, 1, ORDINARY, None),
+    (MINUTE, 4_900, 500, ORDINARY, "GasPriceAboveCap"),
+    (MINUTE, 4_900, 500, URGENT, "UpdateNotUrgent"),
+    (MINUTE, 4_600, 200, ORDINARY, None),
+    (MINUTE, 4_500, 200, ORDINARY, None),  # A small move leaves the window, and halts the feed.
+    (15, 4_400, 1, ORDINARY, "FeedNotAdvanced"),
+    (MINUTE, 4_500, 200, ORDINARY, "RelayerShareSpent"),
+    (MINUTE, 4_500, 500, URGENT, None),
+    (MINUTE, 2_250, 500, URGENT, None),
+    (38 * MINUTE, 2_250, 500, URGENT, "UpdateNotUrgent"),
+    (MINUTE, 2_250, 500, URGENT, "ReserveSpent"),
+    (MINUTE, 2_250, 1, ORDINARY, None),
+    (45 * MINUTE, 1_125, 500, URGENT, None),  # The bounds have widened, so the feed does not halt.
+    (DAY, 1_100, 200, ORDINARY, None),
+)
+
+
+@dataclass
+class Comparison:
+    """The contracts and their models, which receive the same calls."""
+
+    feed: shipped.Feed
+    models: dict
+
+    async def update(self, time, price, gas_price_wei, function):
+        """Send an update, and return the names of the contract's error and of the model's."""
+        service, deposit = self.feed.service, self.models[GAS_DEPOSITS]
+        rpc, relayer, sponsor = service.anvil.rpc, deposit.relayers[0], service.world.admin.address
+        await rpc.request("anvil_setNextBlockBaseFeePerGas", hex(gas_price_wei))
+        await rpc.request("evm_mine", time)
+        proof = await self.feed.prove(price)
+        data = build_call(GAS_DEPOSITS, function, sponsor, self.feed.address, proof.encode()).data
+        call = {"from": str(relayer), "to": str(GAS_DEPOSITS), "data": "0x" + data.hex()}
+        call |= {"gas": hex(10**6), "gasPrice": hex(gas_price_wei)}
+        try:
+            await rpc.request("eth_call", call, "latest")
+        except RpcRefusedError as error:
+            real, gas = load_contract("GasDeposits").error_name(error.data[:4]), UPDATE_GAS
+        else:
+            await rpc.request("anvil_setNextBlockBaseFeePerGas", hex(gas_price_wei))
+            await rpc.request("evm_setNextBlockTimestamp", time)
+            await transact(rpc, call)
+            real, gas = (
+                None,
+                (deposit.balance - await evm(service.world).balance(GAS_DEPOSITS)) // gas_price_wei,
+            )
+        try:
+            state = SimpleNamespace(models=self.models)
+            self.models |= replace(deposit, update_gas=gas).transact(
+                state, data, relayer, time, gas_price_wei
+            )
+        except RevertedError as error:
+            return real, error.error_name
+        return real, None
+
+    async def compare_views(self, price):
+        chain, feed = self.feed.service.world.chain, self.feed.address
+        sponsor, relayer = self.feed.service.world.admin.address, self.models[GAS_DEPOSITS].relayers[0]
+        probes = [("withinBounds", price * percent // 100) for percent in (50, 90, 95, 100, 105, 111, 200)]
+        terms = [("accountOf", sponsor), ("shareOf", sponsor, feed, relayer)]
+        views = {
+            (feed, "GuardedStreamFeed"): [("stored",), ("rejectedAt",), *probes],
+            (GAS_DEPOSITS, "GasDeposits"): [
+                *terms,
+                ("targetOf", sponsor, feed),
+                ("reserveOf", sponsor, feed),
+            ],
+        }
+        head = await chain.head()
+        for (address, name), calls in views.items():
+            for call in calls:
+                data = load_contract(name).encode_call(*call)
+                real = await chain.call_at_block(address, data, head)
+                assert self.models[address].view(data, head.timestamp) == real, (price, call)
+
+
+async def test_the_models_follow_the_contracts_through_crashes(service, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(Feed, "verify", lambda *_: None)  # It reads the in-memory chain's operator tables.
+    feed, relayers = (
+        await shipped.template_feed(service),
+        tuple(each.address for each in service.anvil.accounts[6:8]),
+    )
+    bounds = [(await feed.view(name))[0] for name in ("maxAge", "staleAfter", "maxChange", "changePeriod")]
+    deposit = GasDeposit(2 * ETHER, ETHER * 3 // 10, 250 * GWEI, relayers, 10**6, 12, reserve=ETHER // 2)
+    await service.command("gas deposit 2")
+    for call in (
+        ("setTerms", deposit.per_day, deposit.max_gas_price, relayers),
+        ("setTarget", feed.address, deposit.max_gas, deposit.interval_s),
+        ("setReserve", feed.address, deposit.reserve, b""),
+    ):
+        await service.send(GAS_DEPOSITS, "GasDeposits", *call)
+    both = Comparison(feed, {feed.address: Feed(feed.address, 0, 0, 0, *bounds), GAS_DEPOSITS: deposit})
+    time = ((await service.world.chain.head()).timestamp // DAY + 1) * DAY
+    for wait_s, price, gwei, function, error in STEPS:
+        time += wait_s
+        assert await both.update(time, price, gwei * GWEI, function) == (error, error), (wait_s, price)
+        await both.compare_views(price)
