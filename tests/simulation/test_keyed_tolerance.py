@@ -24,6 +24,7 @@ from hourglass.testing.handlers import agreed, context_for
 from hourglass.testing.network import memory_network
 from hourglass.testing.node_files import new_account
 from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.decimals import scale_items
 
 STAKES = {33: (33, 17, 17, 17, 16), 34: (34, 17, 16, 17, 16), 60: (60, 10, 10, 10, 10)}
 TRUE = {"ETH": 5_000, "BTC": 9}
@@ -100,9 +101,8 @@ async def test_the_templates_markets_agree_on_no_false_price(share: int) -> None
     prices = load_file(TEMPLATES / "price-oracle/markets.py").prices
 
     async def observe(price: int) -> Any:
-        return await prices.handler(
-            context_for(prices, http=lambda _: httpx.Response(200, json={"price": price}))
-        )
+        ctx = context_for(prices, http=lambda _: httpx.Response(200, json={"price": price}))
+        return scale_items(await prices.handler(ctx), prices.decimals)[0]
 
     false, true = await observe(1), await observe(5_000)
     honest = agreed(prices, [(true, 100)])
