@@ -7,7 +7,9 @@ from account_model import GAS, GWEI, AccountModel
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.chain.transactions.spending import Budget
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.reimbursement import UrgentFeedUpdate
 from hourglass.reasons import Reason
@@ -54,5 +56,26 @@ def test_only_an_urgent_call_exceeds_the_cap_and_only_the_default(
         with pytest.raises(ChainError) as raised:
             await sender_on(AccountModel(500 * GWEI, 501 * GWEI), **settings).send(call)
         assert raised.value.reason is Reason.FEE_TOO_LOW
+
+    run_simulated(main, 0)
+
+
+def test_an_urgent_call_that_fits_the_limit_is_sent_although_a_larger_call_was_just_rejected() -> None:
+    model = AccountModel(600 * GWEI, 500 * GWEI)
+
+    class LargeCall(CallContract):
+        min_gas = 10 * GAS
+
+    async def main() -> None:
+        sender = sender_on(model)
+        sender.spending.third_party_budget = Budget(2 * GAS * 600 * GWEI)
+        for call in (LargeCall(TARGET, b"large"), ORDINARY):
+            with pytest.raises(ChainError) as raised:
+                await sender.send(call, TransactionCause.PAYING_STRANGER)
+            assert raised.value.reason is Reason.STRANGERS_CAPPED
+        halt = asyncio.create_task(sender.send(HALT, TransactionCause.PAYING_STRANGER))
+        await asyncio.sleep(1)
+        model.mine()
+        assert (await halt).succeeded
 
     run_simulated(main, 0)

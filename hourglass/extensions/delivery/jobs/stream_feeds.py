@@ -30,6 +30,7 @@ from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Chain
+from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -67,6 +68,10 @@ from hourglass.workflow.streams import StreamFormat
 
 FEED_REFRESH_INTERVAL_S = 60.0
 """Interval at which a feed is read again, because another account or a reorg may have changed its value."""
+NODE_LIMIT_REASONS = frozenset(
+    (*SPENDING_LIMIT_REASONS, Reason.INSUFFICIENT_FUNDS, Reason.FEE_TOO_LOW, Reason.FEE_CAPPED)
+)
+"""The errors by which this node's own limits keep out a transaction. An urgent or a smaller one may still pass."""
 
 log = structlog.get_logger(__name__)
 
@@ -101,6 +106,7 @@ class StreamFeedWork(Work[TrackedFeed]):
             key, TrackedFeed(key, value, now, RetryState(now, FEED_RETRY_POLICY))
         )
         tracked.advance(value, now)
+        tracked.shorten_backoff()
         if tracked.can_halt_early(now):
             tracked.is_due, tracked.paid_from, tracked.progress.since = True, now, now
         elif not tracked.is_due:
@@ -146,7 +152,7 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
-        before = tracked.stored
+        before, tracked.limited_at = tracked.stored, None
         tracked.expire_previous(self.now)
         declined = await self._refresh_feed(tracked)
         due = tracked.sendable_keys()
@@ -171,6 +177,13 @@ class StreamFeedWork(Work[TrackedFeed]):
         )
         if declined:
             tracked.progress.mark_terminal(WorkState.DECLINED, declined.detail)
+
+    def schedule_retry(self, tracked: TrackedFeed, error: ChainError) -> None:
+        """Schedule a retry, which comes soon if this node's limits have kept out an urgent update."""
+        super().schedule_retry(tracked, error)
+        if error.reason in NODE_LIMIT_REASONS:
+            tracked.limited_at = self.now
+            tracked.shorten_backoff()
 
     def _should_update(self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None) -> bool:
         """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.
@@ -263,20 +276,27 @@ class StreamFeedWork(Work[TrackedFeed]):
         Returns the reason why nobody would pay, or None if the update is mined or waits for the deposit's interval.
         """
         offer, is_allowlisted = tracked.offer, tracked.value.creator in self.creators
-        refusal, unpaid = offer.refusal, None
+        refusal, unpaid, node_limit = offer.refusal, None, None
         if is_allowlisted or not (refusal or offer.wait_s):
             unpaid, gas = await self._fit(
                 tracked, feed, tracked.sendable_keys(), None if is_allowlisted else offer
             )
             with self._reservations.reserve(tracked.value.creator, offer, gas) as left:
-                if not (refusal := await self._send_paid(tracked, feed, unpaid, left)):
-                    return None
+                try:
+                    if not (refusal := await self._send_paid(tracked, feed, unpaid, left)):
+                        return None
+                except ChainError as error:
+                    if error.reason not in NODE_LIMIT_REASONS:
+                        raise
+                    node_limit = error
         if urgent := tracked.keys_for_reserve():
             if not (reserve_refusal := await self._send_from_reserve(tracked, feed, urgent)):
                 tracked.paid_from = self.now
                 return None
             refusal = f"{refusal} {reserve_refusal}".strip()
             tracked.reserve_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
+        if node_limit is not None:
+            raise node_limit
         if is_allowlisted and unpaid is not None:
             await self._send(tracked, build_update_call(feed.account, unpaid), unpaid)
             return None
@@ -287,13 +307,22 @@ class StreamFeedWork(Work[TrackedFeed]):
         return _decline_unpaid(tracked, refusal)
 
     async def _send_from_reserve(self, tracked: TrackedFeed, feed: Consumer, urgent: list[bytes]) -> str:
-        """Send as many urgent keys as fit in one transaction, or return the reason why the reserve would not pay."""
+        """Send as many urgent keys as fit in one transaction, or return the reason why the reserve would not pay.
+
+        The batch is halved until this node can advance its gas.
+        """
         large = set(tracked.large_moves())
         if (offer := tracked.offer.from_reserve(len(large))).refusal:
             return offer.refusal
         proof, _ = await self._fit(tracked, feed, urgent, offer)
-        offer = tracked.offer.from_reserve(len(large.intersection(prices_in(proof))))
-        return await self._send_paid(tracked, feed, proof, offer, is_urgent=True)
+        while True:
+            offer = tracked.offer.from_reserve(len(large.intersection(prices_in(proof))))
+            try:
+                return await self._send_paid(tracked, feed, proof, offer, is_urgent=True)
+            except ChainError as error:
+                if error.reason not in NODE_LIMIT_REASONS or len(proof.keyed) < 2:
+                    raise
+            proof = replace(proof, keyed=proof.keyed[: len(proof.keyed) // 2])
 
     async def _fit(
         self, tracked: TrackedFeed, feed: Consumer, due: list[bytes], offer: Offer | None

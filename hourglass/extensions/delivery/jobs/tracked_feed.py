@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from aggregator.leader_rotation import RetryState, WorkState
+from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.streams import ProvenStreamValue, StreamKey
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
@@ -79,6 +79,8 @@ class TrackedFeed:
     """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
     reserve_from: float = float("-inf")
     """The earliest time at which a large move ends that wait, after the reserve has refused an update."""
+    limited_at: float | None = None
+    """The time at which this node's own limits ended the last attempt, if they did."""
     can_afford_halt: bool = True
     """False if this node's balance or limits could not advance the gas of a halt during a gas spike."""
     declined: Decline | None = None
@@ -175,6 +177,15 @@ class TrackedFeed:
             return True
         is_waiting = self.offer.wait_s > 0 and now < self.paid_from
         return is_waiting and self.offer.has_second_call and self._has_urgent(self.sendable_keys())
+
+    def shorten_backoff(self) -> None:
+        """Retry an urgent update soon after this node's limits ended an attempt.
+
+        Those limits are higher for urgent calls, and transactions in flight release their part within a block or two.
+        """
+        if self.limited_at is not None and self.keys_for_reserve():
+            retry_at = self.limited_at + FEED_RETRY_POLICY.initial_backoff_s
+            self.progress.next_try = min(self.progress.next_try, retry_at)
 
     def large_moves(self) -> list[bytes]:
         """Return the due IDs whose move the whole reserve may pay for."""

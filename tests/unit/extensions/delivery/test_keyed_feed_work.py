@@ -17,8 +17,10 @@ from aggregator.streams import ProvenStreamValue
 from hourglass import Consumer, Context, Workflow, key_id, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.gas_deposits import GasAccount
+from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.common.keccak import keccak
-from hourglass.errors import DefinitionError, RevertedError
+from hourglass.errors import ChainError, DefinitionError, RevertedError
 from hourglass.extensions.delivery.contracts.reimbursement import FORWARDING_GAS, Offer
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.reasons import Reason
@@ -469,3 +471,25 @@ def test_rule_selects_only_its_keys_among_padded_numbers() -> None:
     rule = moved_by("1%", or_older_than="1h", keys=[f"0x{ids[7].hex()}"])
     assert rule.select(ids) == [ids[7]]
     assert len(rule.select([ids[7]] * 101)) == 100
+
+
+@pytest.mark.parametrize("reason", [Reason.STRANGERS_CAPPED, Reason.SPEND_CAPPED, Reason.INSUFFICIENT_FUNDS])
+def test_a_node_that_can_advance_the_gas_of_only_one_key_halts_them_all(reason: Reason) -> None:
+    scene = Scene(rejected_at={})
+    del scene.works[1]
+    send = scene.works[0].send
+
+    async def send_one_key(call: Any) -> Any:
+        if len(proof_in(call).keyed) > 1:
+            raise ChainError(reason)
+        return await send(call)
+
+    async def story() -> None:
+        await scene.settle()
+        reserve = GasReserve(10**18, 10**18, keys=RULE.keys)
+        scene.terms = Offer("Gas is too expensive.", account=GasAccount(), reserve=reserve)
+        scene.works[0].send = send_one_key
+        await scene.stream(dict.fromkeys(CALM, 2 * HIGHEST_PRICE), 10)
+
+    scene.play(story)
+    assert sorted(scene.rejected_at) == list("abcdefg")

@@ -542,3 +542,50 @@ def test_a_feed_that_another_relayer_keeps_current_is_not_reported_as_unpaid() -
         assert unpaid()
 
     play(scene, story)
+
+
+@dataclass
+class CappedNode(Spike):
+    """A deposit that pays for every update, and a lone aggregator whose own limits reject some transactions."""
+
+    reason: Reason = Reason.STRANGERS_CAPPED
+    admits_urgent_calls: bool = True
+
+    def __post_init__(self) -> None:
+        work = self._work(0)
+        self.works, send = [work], work.send
+
+        async def send_within_limits(call: Any) -> Any:
+            if not (call.is_urgent and self.admits_urgent_calls):
+                raise ChainError(self.reason)
+            return await send(call)
+
+        work.send = send_within_limits
+
+    async def offer(self, *_: object, **__: object) -> Offer:
+        return replace(await super().offer(), refusal="")
+
+
+@pytest.mark.parametrize("reason", [Reason.SPEND_CAPPED, Reason.STRANGERS_CAPPED, Reason.FEE_TOO_LOW])
+def test_a_crash_passes_the_nodes_limits_for_ordinary_updates_without_their_backoff(reason: Reason) -> None:
+    scene = CappedNode(reason=reason)
+    play(scene, lambda: scene.stream(*[99_000] * 70, *[50_000] * 2))
+    assert scene.chain.rejected_at == 71
+
+
+def test_a_halt_is_retried_within_seconds_while_other_transactions_tie_up_the_nodes_limit() -> None:
+    scene = CappedNode(admits_urgent_calls=False, second=1)
+
+    async def story() -> None:
+        await scene.stream(*[50_000] * 12)
+        scene.admits_urgent_calls = True
+        await scene.stream(*[50_000] * 6)
+
+    play(scene, story)
+    assert scene.chain.rejected_at
+
+
+def test_a_node_limit_is_not_blamed_on_the_deposit_if_the_reserve_is_spent() -> None:
+    scene = CappedNode(reserve_left=0, second=1)
+    play(scene, lambda: scene.stream(50_000, 50_000))
+    assert scene.told["state"] == "failing"
