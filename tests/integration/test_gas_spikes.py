@@ -217,3 +217,15 @@ async def test_a_crash_of_many_keys_halts_them_all(service: Service, monkeypatch
     assert len(relayer.receipts) > 1
     await relayer.certify(PRICE // 2, gwei=500, after_s=2_400)
     assert not any((await feed.view("rejectedAt", tree(1).keys.ids))[0])
+
+
+async def test_a_due_update_raises_an_alert_if_the_deposit_lists_only_former_aggregators(
+    service: Service,
+) -> None:
+    relayer = await fund(await template_feed(service), deposit=5, per_day=1)
+    assert await relayer.certify(PRICE, gwei=1) == PRICE
+    await service.command(f"gas limit 1 --relayer 0x{'11' * 20}")
+    await relayer.certify(PRICE, gwei=1)
+    assert not relayer.alerts, "no update is due"
+    assert await relayer.certify(PRICE // 2, gwei=1) == PRICE
+    assert relayer.alerts == {"FeedUnpaid"}

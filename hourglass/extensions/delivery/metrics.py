@@ -128,11 +128,13 @@ def _gas_deposit_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
     creators = set[str]()
     for work in works:
         for tracked in work.running_feeds():
-            if (account := tracked.offer.account) is None:
+            if not tracked.offer.is_covered:
                 continue
             creator = bounded_label(str(tracked.value.creator), creators, MAX_CREATOR_LABELS)
             labels = str(work.chain.chain_id), creator
             unpaid[labels] += tracked.is_unpaid and not tracked.is_served_by_others
+            if (account := tracked.offer.account) is None:
+                continue
             low[labels] += tracked.is_reserve_low and tracked.value.creator not in work.creators
             unaffordable[labels[:1]] += bool(tracked.offer.reserve.size) and not tracked.can_afford_halt
             if account.per_day:

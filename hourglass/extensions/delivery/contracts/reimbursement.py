@@ -74,6 +74,13 @@ class Offer:
     reserve: GasReserve = field(default_factory=GasReserve)
     """The feed's reserve, if the deposit is meant to pay this relayer."""
     gas_price: int = 0
+    pays_only_others: bool = False
+    """True if the deposit covers this contract, but does not list this relayer."""
+
+    @property
+    def is_covered(self) -> bool:
+        """True if the sponsor has a deposit for this contract, whichever relayers it pays."""
+        return self.account is not None or self.pays_only_others
 
     def from_reserve(self, large_moves: int) -> "Offer":
         """Return the reserve's offer for an urgent update with this many large moves."""
@@ -163,6 +170,7 @@ class Reimbursements:
             deposits=deposits.address,
             paid_at=settings.paid_at,
             account=own,
+            pays_only_others=own is None,
             has_second_call=share is not None and share.has_second_call,
         )
 

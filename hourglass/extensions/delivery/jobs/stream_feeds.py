@@ -215,8 +215,9 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             if tracked.value.creator not in self.creators:
                 tracked.paid_from = self.now + tracked.offer.wait_s
-                # A funded feed is read even while its deposit refuses, because the reserve may have to pay.
-                if tracked.offer.account is None:
+                # A funded feed is read even while its deposit refuses, because the reserve may have to pay. Even if
+                # the deposit pays only other relayers, a due update that none of them sends must raise an alert.
+                if not tracked.offer.is_covered:
                     declined = _decline_unpaid(tracked, tracked.offer.refusal)
         if tracked.consumer is not None and not declined:
             found = await self._read_prices(tracked, tracked.consumer.account)
@@ -227,7 +228,9 @@ class StreamFeedWork(Work[TrackedFeed]):
             else:
                 declined = Decline("The feed accepts only values from executions with a different payload.")
         tracked.found, tracked.read_at = known, self.now
-        terms = None if known is None else FeedTerms(tracked.limits, partial(self._admits, tracked))
+        only_watches = tracked.offer.pays_only_others and tracked.value.creator not in self.creators
+        is_updated = known is not None and not only_watches
+        terms = FeedTerms(tracked.limits, partial(self._admits, tracked)) if is_updated else None
         self.tables.set_feed(tracked.key, self.chain.chain_id, terms)
         return declined
 

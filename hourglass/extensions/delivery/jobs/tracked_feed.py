@@ -272,9 +272,9 @@ class TrackedFeed:
 
     @property
     def is_unpaid(self) -> bool:
-        """True if the creator has a gas deposit for this feed, but its balance or limits keep a due update out."""
+        """True if the creator has a gas deposit for this feed, but its balance or terms keep a due update out."""
         declined = self.declined if self.progress.state is WorkState.DECLINED else None
-        return self.offer.account is not None and declined is not None and declined.is_unpaid
+        return self.offer.is_covered and declined is not None and declined.is_unpaid
 
     @property
     def state(self) -> str:
