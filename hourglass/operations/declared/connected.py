@@ -136,14 +136,15 @@ async def keep_declared_feeds(
     project file is unusable and a consumer would change.
     """
     latest = await payer.chain.latest_workflow(payer.address, definition.name)
+    project: ProjectConfig | None
     try:
         folder = payer.project or _project_of(workflow) or find_project()
         project = ProjectConfig() if folder is None else load_project(folder)
     except ConfigError:
         if latest is not None and await find_consumer_changes(payer, definition, search_destinations):
             raise
-        return definition
-    if latest is None:
+        folder = project = None
+    if latest is None or project is None:
         for text in await check_known_feeds(payer, folder, definition):
             payer.progress.note(text)
         return definition

@@ -1,10 +1,11 @@
-"""Compares a definition with the guarded feeds that its creator knows, before anything is sent.
+"""Compares a definition with the feeds that its creator knows, before anything is sent.
 
 These are the definition's consumers, those of an earlier version, and the contracts in `addresses.json`.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import combinations
 from pathlib import Path
 
@@ -21,8 +22,10 @@ from hourglass.operations.running_executions import versions_newest_first
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.decimals import decimals_of
-from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.definition import Consumer, PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.series import stream_format_of
+from hourglass.workflow.streams import StreamFormat
 
 Location = tuple[int, Address]
 
@@ -58,15 +61,20 @@ async def check_known_feeds(
     """
     source_id = payer.chain.chain_id
     chain_ids = [source_id, *(other.chain_id for other in payer.network.chains)]
-    connected = {(at, each.account) for (_, at), each in consumer_slots(definition, source_id).items()}
+    slots = consumer_slots(definition, source_id)
+    connected = {(at, each.account) for (_, at), each in slots.items()}
     listed = {(at, each) for at in chain_ids if folder for each in read_addresses(folder, at).values()}
-    if not (connected or listed or planned):
+    # A stream's feed without a policy still follows the workflow after it has been disconnected.
+    reaches_former = any(
+        _is_plain_stream(phase) and decimals_of(phase) is not None for phase in definition.phases
+    )
+    if not (connected or listed or planned or reaches_former):
         return []
     earlier, former = await _find_former(payer, definition, earlier)
     feeds, warnings, kept = list(planned), [], connected | listed
     for chain_id in chain_ids:
         # An abandoned chain matters only to a new feed, whose decimals must match those of its predecessors.
-        is_needed = planned or connected - former or any(at == chain_id for at, _ in kept)
+        is_needed = planned or reaches_former or connected - former or any(at == chain_id for at, _ in kept)
         if not is_needed or not (addresses := sorted(each for at, each in kept | former if at == chain_id)):
             continue
         try:
@@ -83,6 +91,8 @@ async def check_known_feeds(
                             payer, chain, feed, definition, earlier if place in former else definition
                         )
                         feeds.append(feed)
+                    else:
+                        await _check_unguarded(chain, address, payer.address, definition, slots)
         except ChainError as error:
             if chain_id == source_id:
                 raise
@@ -134,6 +144,49 @@ async def _read_feed(
         return None
     checks = bool(await chain.view_or_none(contract, address, "checksMeaning"))
     return KnownFeed(f"{address} on chain {chain.chain_id}", index, payload_hash, decimals, policy, checks)
+
+
+def _is_plain_stream(phase: PhaseDefinition) -> bool:
+    return phase.is_stream and stream_format_of(phase.metadata) is StreamFormat.PLAIN
+
+
+async def _check_unguarded(
+    chain: EvmChain,
+    address: Address,
+    creator: Address,
+    definition: WorkflowDefinition,
+    slots: Mapping[tuple[PhaseIndex, int], Consumer],
+) -> None:
+    """Raise ConfigError if a feed without a policy would get values with other decimals. It follows every version."""
+    stated = {
+        index: n for index, phase in enumerate(definition.phases) if (n := decimals_of(phase)) is not None
+    }
+    read = partial(chain.view_or_none, load_contract("StreamFeed"), address)
+    if not stated or (decimals := await read("decimals")) is None or set(stated.values()) == {decimals}:
+        return
+    # A token has `decimals()` too, but no `description()`.
+    if (await read("workflowCreator"), await read("workflowNameHash")) != (
+        creator,
+        keccak(definition.name.encode()),
+    ) or await read("description") is None:
+        return
+    pinned = await read("phaseIndex")
+    for index in (index for index in stated if stated[index] != decimals):
+        phase, consumer = definition.phases[index], slots.get((PhaseIndex(index), chain.chain_id))
+        if pinned is None:
+            is_read = consumer is not None and consumer.account == address
+            remedy = "deploy another feed, and put it in `deliver_to`"
+        else:
+            is_read = _is_plain_stream(phase) and pinned == index
+            remedy = (
+                "set `sign_definition=True`, whose values this feed rejects, and deploy a feed with --policy"
+            )
+        if is_read:
+            raise invalid_config_error(
+                f"The feed {address} on chain {chain.chain_id} has {decimals} decimals, and {phase.name!r} states "
+                f"{stated[index]}. The feed has no policy, so it would misread the values. Write "
+                f"`decimals={decimals}`, or {remedy}."
+            )
 
 
 async def _check_name(
