@@ -1,16 +1,19 @@
 """No edit of the oracle template makes a feed serve another scale, with today's contracts or those of 0.7.0."""
 
+import asyncio
 import json
 from unittest.mock import AsyncMock
 
 import pytest
 from integration.test_shipped_settings import NAME, Feed, Service, service
 from shared_chain import evm
+from typer.testing import CliRunner
 
 from hourglass.chain.builds import Build
 from hourglass.chain.codec import load_contract
+from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
-from hourglass.cli.doctor.contracts import check_contracts
+from hourglass.cli.doctor.contracts import check_contracts, check_network_contracts
 from hourglass.cli.doctor.released_contracts import UNCHECKED_MEANING
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.project import contracts
@@ -145,3 +148,104 @@ async def test_a_launched_project_keeps_its_contracts_and_adopts_only_their_deci
     )
     named = [result.about async for result in results if UNCHECKED_MEANING.description in result.seen]
     assert named == [f"GuardedStreamFeed at {feed.address}"]
+
+
+UNSTATED_MARKETS = (
+    ("markets.py", "decimals=8,", "decimals=None,"),
+    ("markets.py", "-> dict[str, Decimal]", "-> dict[str, int]"),
+    ("hourglass.yaml", "decimals(markets.py:prices)", "8 # literal"),
+)
+
+
+@pytest.mark.parametrize("is_earlier_policy", [False, True])
+async def test_replacing_a_pull_feed_that_cannot_check_decimals_warns_about_its_predecessor(
+    service, monkeypatch, is_earlier_policy
+):
+    """The predecessor is no consumer, and has left `addresses.json`, so no later command can compare the two."""
+
+    async def deploy_notes() -> str:
+        words = "deploy", "contracts", "--network", str(network)
+        ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+        assert ran.exit_code == 0, ran.output
+        return " ".join(ran.output.split())
+
+    async def named_by_doctor() -> list[str]:
+        results = await check_network_contracts(load_network(network), service.folder, ())
+        return [result.about for result in results if "decimals" in result.seen]
+
+    network, build = service.folder.with_name("network.yaml"), contracts.policy_code
+    write_project(service.folder, "price-oracle")
+    for change in UNSTATED_MARKETS:
+        edit(service, *change)
+    with monkeypatch.context() as released:
+        if is_earlier_policy:
+            codes = load_contract("TrustPolicy").bytecode, Build("TrustPolicy", "2766dd98").contract.bytecode
+            released.setattr(contracts, "policy_code", lambda *arguments: build(*arguments).replace(*codes))
+        await deploy(service)
+    await service.command("workflow register markets.py")
+    old = read_addresses(service.folder, service.anvil.chain_id)
+    assert f"KeyedFeed at {old['MarketFeed']}" in await named_by_doctor()
+    assert "decimals" not in await deploy_notes()
+
+    edit(service, "hourglass.yaml", "8 # literal", "6 # literal")
+    assert f"Earlier feeds of policy {old['MarketPolicy']}" in await deploy_notes()
+
+    path = service.folder / "hourglass.yaml"
+    path.write_text(path.read_text().replace("MarketPolicy", "NewPolicy"))
+    edit(service, "markets.py", "decimals=None,", "decimals=6,")
+    edit(service, "markets.py", "-> dict[str, int]", "-> dict[str, Decimal]")
+    assert "decimals" not in await deploy_notes()
+    await service.command("workflow register markets.py")
+    assert not any(about.startswith("KeyedFeed") for about in await named_by_doctor())
+    service.contracts[old["MarketFeed"]] = "KeyedFeed"
+    with pytest.raises(RevertedError, match="DefinitionNotTrusted"):
+        await Feed(service, old["MarketFeed"], f"{NAME}-markets").update(5_000 * 10**6)
+
+
+UNGUARDED = """
+from decimal import Decimal
+
+from hourglass import Context, Workflow, moved_by
+
+oracle = Workflow("service")
+
+
+@oracle.{}, operator_set=1, threshold="66.67%", decimals=8)
+async def price(ctx: Context) -> Decimal:
+    return Decimal(5_000)
+"""
+
+
+@pytest.mark.parametrize(
+    ("kind", "phase"),
+    [
+        ("price-feed", 'immediate(timeout="1m"'),
+        (
+            "stream-feed",
+            'continuous(timeout="1h", interval="6s", keep="latest", deliver_when=moved_by("1%", or_older_than="1h")',
+        ),
+    ],
+    ids=["price-feed", "stream-feed"],
+)
+async def test_a_feed_without_a_policy_gets_no_version_with_other_decimals(service, kind, phase):
+    (service.folder / "plain.py").write_text(UNGUARDED.format(phase))
+    await service.command("workflow register plain.py")
+    feed = (await service.command(f"deploy {kind} {NAME}"))["feed" if kind == "stream-feed" else "consumer"]
+    edit(service, "plain.py", "decimals=8", f"decimals=8, deliver_to='{feed}'")
+    await service.command("workflow register plain.py")
+    edit(service, "plain.py", "decimals=8", "decimals=6")
+    with pytest.raises(ConfigError, match=f"{feed} on chain 31337 has 8 decimals"):
+        await service.command("workflow register plain.py")
+
+    (project := service.folder / "hourglass.yaml").write_text("no_such_setting: 1")
+    with pytest.raises(ConfigError, match="has 8 decimals"):
+        await service.command("workflow register plain.py")
+    project.unlink()
+
+    # Anyone can relay to a stream's feed, whereas a result reaches only its consumer.
+    edit(service, "plain.py", f", deliver_to='{feed}'", "")
+    if kind == "stream-feed":
+        with pytest.raises(ConfigError, match="has 8 decimals"):
+            await service.command("workflow register plain.py")
+        edit(service, "plain.py", "decimals=6", "decimals=6, sign_definition=True")
+    await service.command("workflow register plain.py")

@@ -24,6 +24,7 @@ from hourglass.cli.doctor.released_contracts import (
     OLD_STATE_MACHINE,
     PADDED_RELAYS,
     UNCHECKED_MEANING,
+    UNSTATED_DECIMALS,
     Flaw,
     known_flaws,
 )
@@ -32,6 +33,7 @@ from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.cli.doctor.verifier_tables import grade_table, read_feed_trust
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.schedules.renewals import can_reject_tables, explain_missing_cover
 from hourglass.project.contract_addresses import project_folder, read_addresses
@@ -223,12 +225,11 @@ class _ContractScanner:
             build = await identify_deployment(chain, address)
             if build is None or (flaws := known_flaws(build, is_destination=is_destination)) is None:
                 self.unknown.append(place)
-            elif build.name in GUARDED_FEEDS and not await chain.view_or_none(
-                load_contract(build.name), address, "checksMeaning"
-            ):
-                # A current feed has this flaw if its policy is an earlier one.
-                (policy,) = await chain.view(build.contract, address, "policy")
-                warning = _outdated_warning(flaws or [UNCHECKED_MEANING], f"{build.name} at {place}")
+            elif build.name in GUARDED_FEEDS and (policy := await find_unchecking_policy(chain, address)):
+                # A current feed cannot check if its policy is an earlier one.
+                can_check = await chain.view_or_none(load_contract(build.name), address, "checksMeaning")
+                flaw = UNSTATED_DECIMALS if can_check else UNCHECKED_MEANING
+                warning = _outdated_warning(flaws or [flaw], f"{build.name} at {place}")
                 results.append(replace(warning, seen=f"{warning.seen} Its policy is {policy}."))
             elif flaws:
                 results.append(_outdated_warning(flaws, f"{build.name} at {place}"))

@@ -118,6 +118,10 @@ UNCHECKED_MEANING = Flaw(
     "State the feed's decimals on its phase. For the check on-chain, deploy a new policy and feed: "
     "docs/upgrade.md#state-the-decimals.",
 )
+UNSTATED_DECIMALS = Flaw(
+    "The feed's stream states no decimals, so the feed would accept a release that rescales its values.",
+    "State the feed's decimals on its phase, and publish the release: docs/upgrade.md#state-the-decimals.",
+)
 REPLACE_PRICE_FEED = "Run `hourglass deploy price-feed` with the same policy. " + MOVE_READERS
 REPLACE_STREAM_FEED = "Run `hourglass deploy stream-feed` with the same policy. " + MOVE_READERS
 REPLACE_KEYED_FEED = (

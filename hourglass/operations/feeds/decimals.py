@@ -1,11 +1,14 @@
-"""Chooses the decimals of a new feed."""
+"""Chooses the decimals of a new feed, and finds out whether a deployed feed checks them."""
 
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.policies.meanings import objection_to_meanings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
+from hourglass.workflow.identifiers import Address
 
 
 class _Default(int):
@@ -42,3 +45,17 @@ async def check_meaning(site: Site, policy: TrustPolicy, version: RegisteredWork
         site.source.chain, [version.creator], policy, version.definition, [index]
     ):
         raise invalid_config_error(f"The feed would reject version {version.version}: {objection}.")
+
+
+async def find_unchecking_policy(chain: EvmChain, feed: Address) -> Address | None:
+    """Return a guarded feed's policy if the feed would accept values of any scale, or None. Raises ChainError.
+
+    Either contract is then from release 0.7.0 or earlier, or the policy has admitted the stream only without decimals.
+    """
+    contract = load_contract("GuardedStreamFeed")
+    policy: Address | None = await chain.view_or_none(contract, feed, "policy")
+    if policy is None or not await chain.view_or_none(contract, feed, "checksMeaning"):
+        return policy
+    (index,) = await chain.view(contract, feed, "phaseIndex")
+    name_hash, has_decimals, _ = await TrustPolicy(chain, policy).read("firstMeaning", index)
+    return policy if any(name_hash) and not has_decimals else None

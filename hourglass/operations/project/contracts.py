@@ -15,6 +15,7 @@ from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
+from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.artifacts import compiled_contract
@@ -23,13 +24,20 @@ from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.stated_decimals import read_stated_decimals
 from hourglass.operations.safe_mode import is_simulated
-from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
+from hourglass.project.contract_addresses import (
+    ADDRESSES,
+    LOCAL_CHAIN,
+    PROJECT,
+    read_addresses,
+    write_addresses,
+)
 from hourglass.settings.abi_values import parse_value
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, parse_type
 from hourglass.workflow.identifiers import Address
 
 HASHED_TEXT = re.compile(r"keccak\((.*)\)")
+RELAYED_FEEDS = ("GuardedStreamFeed", "KeyedFeed")
 OCTAL = re.compile(r"[+-]?0[0-9_]+")
 
 
@@ -120,6 +128,8 @@ class _Deployer:
                 else:
                     gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
                     known[name] = compute_create2_address(code, create2_salt(name))
+                    if contract in RELAYED_FEEDS:
+                        await self._warn_about_earlier_feeds(name, known[name])
                 if not is_simulated():
                     write_addresses(folder, chain.chain_id, known)
             deployed.append(DeployedProjectContract(name, known[name], gas_used))
@@ -128,6 +138,15 @@ class _Deployer:
                 f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}."
             )
         return deployed
+
+    async def _warn_about_earlier_feeds(self, name: str, feed: Address) -> None:
+        """A replaced pull feed is neither a consumer nor in `addresses.json`, so no later command can find it."""
+        if policy := await find_unchecking_policy(self.chain, feed):
+            self.sender.progress.note(
+                f"! Earlier feeds of policy {policy} cannot check decimals, and anyone can relay the next release's "
+                f"values to them. If {name} has other decimals than they have, also replace the policy: rename it in "
+                f"{PROJECT}, delete its consumers from {ADDRESSES}, and run this command again."
+            )
 
     async def _check_subscription(self, arguments: list[Any], known: Mapping[str, Address]) -> None:
         """Raise ConfigError if a consumer's policy forbids this chain's reporting quorum.
