@@ -42,7 +42,7 @@ def choose_terms(
 ) -> TickTerms:
     """Return the terms of the definition that a tick signs. `versions` must include the named version, if it exists."""
     signed, index = tick.proof.signed, tick.source.phase_index
-    thresholds = [] if feed_threshold is None else [feed_threshold]
+    thresholds: dict[int, BasisPoints] = {}
     fitting: dict[int, TickTerms] = {}
     for workflow in versions:
         phases = workflow.definition.phases
@@ -51,14 +51,22 @@ def choose_terms(
         phase, (kind, _) = phases[index], kinds_of(phases[index])
         if kind is None or not phase.is_stream:
             continue
-        thresholds.append(phase.consensus_threshold)
+        thresholds[workflow.version] = phase.consensus_threshold
         # The metadata of a later release can read as PLAIN, which must not make its honest signers liable.
         has_format = stream_format_of(phase.metadata) in (signed.format, StreamFormat.PLAIN)
         if has_format and signed.definition_hash in (b"", workflow.definition_hash):
             fitting[workflow.version] = TickTerms(kind, phase.consensus_threshold, phase)
     if not fitting:
-        return TickTerms(Kind.UNREGISTERED_TICK, min(thresholds), None)
+        of_feed = [] if feed_threshold is None else [feed_threshold]
+        return TickTerms(Kind.UNREGISTERED_TICK, min([*thresholds.values(), *of_feed]), None)
     # An honest agent names a version that fits. Otherwise the strictest counts, so that no later one excuses anybody.
-    return fitting.get(tick.proof.version) or min(
+    chosen = fitting.get(tick.proof.version) or min(
         fitting.values(), key=lambda terms: (bool(find_excuse(terms.kind, terms.phase)), terms.threshold)
     )
+    if feed_threshold is None:
+        return chosen
+    # A feed keeps its threshold when a release raises the phase's. But anyone can deploy a feed that accepts a few
+    # misled signers, so its threshold counts only down to the lowest that the stream has had.
+    last = max(fitting)
+    lowest = min(threshold for version, threshold in thresholds.items() if version <= last)
+    return chosen._replace(threshold=min(chosen.threshold, max(feed_threshold, lowest)))
