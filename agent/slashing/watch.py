@@ -5,8 +5,11 @@ task and connection, so that a long search or a failing endpoint holds nothing t
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
+
+import structlog
 
 from agent.slashing.accusations import Accusations
 from agent.slashing.log_window import REORG_BLOCKS, LogWindow
@@ -36,7 +39,7 @@ from hourglass.chain.slashing import (
     read_leave_deadline,
     read_slashers,
 )
-from hourglass.errors import ChainError
+from hourglass.errors import BusError, ChainError
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 INTERVAL_S, MIN_INTERVAL_S = 300, 30
@@ -46,6 +49,8 @@ STEP_TIMEOUT_S = 60
 """A longer search continues in the next read, so that old blocks cannot keep new ones from being read."""
 RECENT_SPAN = BlockSpan(7 * 86_400, 7 * 86_400 // SLOT_S)
 """How long an executed slash or a completed change is reported."""
+
+log = structlog.get_logger(__name__)
 
 
 async def watch_slashing(
@@ -73,6 +78,23 @@ async def watch_slashing(
         await asyncio.sleep(
             (MIN_INTERVAL_S if watch is None or is_unfinished else watch.interval_s) * time_scale
         )
+
+
+@asynccontextmanager
+async def warn_if_bus_ends_watch(source: EvmChain, keys: Sequence[OperatorSetId]) -> AsyncIterator[None]:
+    """Log how to check by hand if a BusError stops the agent. The AVS that can name a slasher also runs the bus."""
+    try:
+        yield
+    except BusError:
+        with suppress(ChainError):
+            for key in keys if await source.uses_eigenlayer() else ():
+                log.error(
+                    "slashing is not watched",
+                    detail="An agent that cannot start reports no accusation and no change of slasher.",
+                    advice=f"Until it runs, run `hourglass evidence slashes {key} --check --network agent.yaml` "
+                    "from cron.",
+                )
+        raise
 
 
 class SetWatch:

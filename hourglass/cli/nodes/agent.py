@@ -9,7 +9,7 @@ from agent.bus_identity import resolve_bus_config
 from agent.config import AgentConfig
 from agent.handlers import Handlers
 from agent.journal.block_log import BlockLog, block_log_of
-from agent.node import AgentNode
+from agent.node import AgentNode, configured_operator_sets
 from agent.node import run as run_agent
 from agent.node_io import Connections
 from agent.other_endpoints import connect_other_chains
@@ -21,6 +21,7 @@ from agent.remote_deliveries import WatchedChains
 from agent.self_check.watch import run_self_checks
 from agent.self_check.workers import WorkerCheck
 from agent.signer.opening import open_signer
+from agent.slashing.watch import warn_if_bus_ends_watch
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
@@ -70,6 +71,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         open_signer(config, default_backend()) as signer,
         open_performer(config, signer.operator, files, path) as performer,
         EvmChain.connect(config.chain, votes_on_head=True) as chain,
+        warn_if_bus_ends_watch(chain, configured_operator_sets(config)),
         NatsBus.connect(resolve_bus_config(config)) as bus,
         AsyncExitStack() as stack,
     ):

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -13,11 +14,12 @@ import pytest
 import yaml
 from avs_launch import start_launch
 from avs_operators import first_run, join
+from closed_port import CLOSED_ADDRESS
 from cron_lines import cron_mail
 from forked import hourglass_program
 from integration.cli.test_avs_slashing import DAY_S, RECIPIENT, WINDOW_S, Drill, start_drill
 from typer.testing import CliRunner
-from waiting import eventually
+from waiting import TIMEOUT_S, eventually
 from webhook_receiver import TOKEN, Pager, open_pager
 
 from agent.slashing.notices import ACCUSED, MAX_NOTICES, SLASHER_CHANGED, SLASHER_PENDING, SlashingNotices
@@ -154,6 +156,29 @@ async def test_a_joined_agent_alerts_its_operator_and_the_alerts_commands_work(
         await receive("HourglassSlashingUnknown")
         assert [status for status, _ in pager.told("HourglassOperatorSlashed")] == ["firing"]
         assert "Exit code 3" in await cron_mail(GUIDE, tmp_path, AVS=str(drill.key.avs))
+
+
+async def test_an_agent_that_cannot_reach_the_bus_logs_the_command_that_replaces_its_watch(
+    drill: Drill,
+) -> None:
+    launch = drill.launch
+    joined = await join(launch, *first_run(launch, "operator-5"), "--allocate", "50%")
+    file = Path(joined["settings"]).parent / "agent.yaml"
+    bus = {"url": f"nats://{CLOSED_ADDRESS}", "connect_timeout_s": 0.1}
+    file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"bus": bus}))
+    slash = await accuse(drill, "operator-5", 1)
+
+    async def run(*words: str) -> subprocess.CompletedProcess[str]:
+        line = hourglass_program(), *words
+        return await asyncio.to_thread(
+            subprocess.run, line, cwd=file.parent, capture_output=True, text=True, timeout=TIMEOUT_S
+        )
+
+    agent = await run("agent", "run", "--config", file.name)
+    assert agent.returncode == 3
+    (command,) = re.findall("`hourglass (evidence .*?)`", agent.stdout + agent.stderr)
+    checked = await run(*command.split(), "-o", "json")
+    assert (checked.returncode, slash in checked.stdout) == (5, True)
 
 
 class Watcher:
