@@ -115,10 +115,14 @@ class SlotTimers:
 
         With a tolerance, the wait follows `elapsed_s`, the tick's age, which no operator shortens by responding early.
         """
+        grace_s = min(self.length_s / KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S)
         if key_tolerance_of(self.terms.phase) is None:
-            lasts_s = min(self.length_s / KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S)
-            return self._has_elapsed(GracePeriod.KEYS, lasts_s, now)
-        self._key_wait_ends_at = min(self._key_wait_ends_at, now + key_wait_s(elapsed_s, self.length_s))
+            return self._has_elapsed(GracePeriod.KEYS, grace_s, now)
+        wait_s = key_wait_s(elapsed_s, self.length_s)
+        # A short tick stays open for `recall_s`, so it can afford the grace period even after a late quorum.
+        if self.length_s + grace_s < self.pace.recall_s:
+            wait_s = max(wait_s, grace_s)
+        self._key_wait_ends_at = min(self._key_wait_ends_at, now + wait_s)
         return self._has_passed(self._key_wait_ends_at, now)
 
     def is_proposer_late(self, now: float) -> bool:

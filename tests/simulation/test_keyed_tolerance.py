@@ -127,6 +127,19 @@ def test_less_than_a_third_drops_no_key_although_honest_operators_are_late(
     assert max(tick.delay_s for tick in ticks) < interval_s
 
 
+@pytest.mark.parametrize("false", [{"BTC": 9}, TRUE | {"ETH": 1}], ids=["omits", "lies"])
+def test_less_than_a_third_drops_no_key_although_all_honest_operators_are_slow(false: Prices) -> None:
+    slow = [markets(TRUE, delay_s) for delay_s in (0.7, 0.7, 0.9, 0.9)]
+    assert [tick.values for tick in serve([markets(false), *slow], 33)] == [TRUE] * len(TICKS)
+
+
+def test_a_late_quorum_does_not_wait_beyond_the_end_of_a_long_tick() -> None:
+    observed = [(TRUE, 5.9), (TRUE | {"ETH": 1}, 0), *[(TRUE, 5)] * 3]
+    for tick in serve([markets(*each, interval=6) for each in observed], 33, interval_s=6):
+        assert tick.values == {"BTC": 9}
+        assert tick.delay_s < 5.9
+
+
 def test_a_colluding_backup_drops_no_key_while_the_leader_waits() -> None:
     for tick in serve(racing(TRUE | {"ETH": 1}), 33, {3: {}}.get):
         assert tick.values == (TRUE if tick.has_honest_leader else {"BTC": 9})
