@@ -96,10 +96,16 @@ def could_gain_key(
         if not quorum_reached(table.weight_of(awaited | operators), table.total_weights, threshold):
             continue
         agreement = _agreement_of(reporters, table, threshold, tolerance)
-        lacking: Sequence[int] = range(len(ids))
-        if quorum_reached(table.weight_of(operators), table.total_weights, threshold):
-            _, lacking = _reduce_within_tolerance(ids, reporters, agreement)
         rows = [_values_of(report.observed, ids) for report in reporters]
+        lacking: Iterable[int] = range(len(ids))
+        if quorum_reached(table.weight_of(operators), table.total_weights, threshold):
+            medians, _ = _reduce_ids(ids, reporters)
+            # Lazy, because one operator can dispute every key, and each further observation repeats this check.
+            lacking = (
+                position
+                for position in agreement.find_unsupported(rows, medians)
+                if not agreement.settle([row[position] for row in rows], medians[position])
+            )
         if any(
             agreement.could_agree([row[position] for row in rows], awaited_weights) for position in lacking
         ):

@@ -5,10 +5,12 @@ from dataclasses import dataclass, replace
 from fractions import Fraction
 from itertools import combinations
 from random import Random
+from unittest.mock import patch
 
 import pytest
 import samples
 
+from hourglass.certificate.key_agreement import KeyAgreement
 from hourglass.certificate.keyed_reduction import Report, could_gain_key, reduce_keyed
 from hourglass.workflow.keyed.observations import KEYED, KeyedObservation, decode_vector
 from hourglass.workflow.tolerance import Distance
@@ -171,3 +173,10 @@ def test_pulling_the_median_to_the_edge_drops_no_key(lie: int, edge: int) -> Non
 
 def test_no_tick_waits_for_a_key_that_the_missing_operators_cannot_save() -> None:
     assert not with_stakes([20] * 5, [1, 1, 5_000, 5_000, 5_000]).waits(ALL - {4})
+
+
+def test_the_check_for_a_wait_stops_at_the_first_key_that_can_be_saved() -> None:
+    observed = [{f"T{number}": price for number in range(100)} for price in (1, 5_000, 5_000, 5_000, 5_000)]
+    with patch.object(KeyAgreement, "settle", autospec=True, side_effect=KeyAgreement.settle) as settle:
+        assert Case([(20,)] * 5, observed).waits(ALL - {4})
+    assert settle.call_count == 1
