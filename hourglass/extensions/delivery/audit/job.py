@@ -9,6 +9,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from math import ceil
 from typing import Any
 
@@ -200,21 +201,24 @@ class FeedAuditWork(Work[Any]):
     def _settle(
         self, feed: Address, transaction: TxHash, verdicts: dict[FeedValue, Verdict] | None = None
     ) -> None:
-        """Report an update's worst value, and stop tracking the update."""
+        """Report an update's most deviant value of each verdict, and stop tracking the update."""
         suspect, verdicts = self._suspects.pop((feed, transaction)), verdicts or {}
         self._settled[feed, transaction] = None
         place = str(self.logs.chain.chain_id), str(feed), "0x" + transaction.hex()
+        # Forgers choose the order of an update's values, so the first may be a decoy that looks true.
+        deviation = partial(self.witness.record.deviation, suspect.identity.source)
         for verdict, report, message in (
             (Verdict.UNCERTIFIED, log.error, "a feed accepted a value that its stream did not certify"),
             (Verdict.UNVERIFIED, log.warning, "a feed accepted a value that this node cannot verify"),
         ):
-            for value in (value for value in verdicts if verdicts[value] is verdict):
+            if values := [value for value in verdicts if verdicts[value] is verdict]:
+                value = max(values, key=deviation)
                 key = "0x" + value.key.hex() if value.key else ""
                 price = format_units(value.price, suspect.identity.decimals)
                 finding = Finding(verdict, *place, key, price, str(value.price))
-                self.findings.add(finding, self.now)
+                self.findings.add(finding, self.now, deviation(value))
                 report(message, **finding._asdict() | {"verdict": verdict.value}, value_time=value.time)
-                return
-        if suspect.values.keys() - verdicts.keys():
+        is_reported = any(verdict is not Verdict.CERTIFIED for verdict in verdicts.values())
+        if not is_reported and suspect.values.keys() - verdicts.keys():
             self.unchecked += 1
             log.info("a feed's update was not checked", chain=place[0], feed=place[1], transaction=place[2])

@@ -64,6 +64,19 @@ class _Stream:
     since: int
     runs: BoundedCache[Run, None] = field(default_factory=lambda: BoundedCache(MAX_RUNS_PER_STREAM))
     keys: KeyList | None = None
+    latest_time: int = 0
+    latest: "int | _KeyedValues | None" = None
+    """The latest certified price or prices, which outlast their tick's record."""
+
+    def set_latest(self, time: int, prices: "int | _KeyedValues") -> None:
+        if time >= self.latest_time:
+            self.latest_time, self.latest = time, prices
+
+    def latest_price(self, key: bytes) -> int | None:
+        if not isinstance(self.latest, _KeyedValues):
+            return None if key else self.latest
+        at = self.latest.keys.positions.get(key)
+        return None if at is None else self.latest.prices[at]
 
 
 @dataclass(slots=True)
@@ -109,7 +122,10 @@ class TickRecord:
         """Record a certified value, or a certified root with its tree."""
         self._entry(run, tick).certified = value[:WORD_BYTES]
         stream, place = self.streams.get(run.source), (run, run.due_time(tick))
-        if tree is None or stream is None or place in self._keyed:
+        if stream is None or place in self._keyed:
+            return
+        if tree is None:
+            stream.set_latest(run.due_time(tick), int.from_bytes(value[:WORD_BYTES], signed=True))
             return
         size = len(tree.values) * VALUE_BYTES
         if stream.keys is None or stream.keys.ids != tree.keys.ids:
@@ -117,6 +133,7 @@ class TickRecord:
         self._keyed[place] = _KeyedValues(
             stream.keys, array("q", tree.values), array("Q", tree.confidences), size
         )
+        stream.set_latest(run.due_time(tick), self._keyed[place])
         self._keyed_bytes += size
         while self._keyed_bytes > MAX_KEYED_BYTES or len(self._keyed) > MAX_TICKS:
             self._keyed_bytes -= self._keyed.popitem()[1].size
@@ -163,6 +180,16 @@ class TickRecord:
             for price, _ in self._certified_at(source, value.key, time):
                 return value.time < time and abs(value.price - price) * 100 <= abs(price) * NEAR_PERCENT
         return False
+
+    def deviation(self, source: FeedSource, value: FeedValue) -> float:
+        """Return the value's relative distance from the price certified for its time, or else from the latest price.
+
+        Returns 0 if the record has no price to compare with.
+        """
+        stream = self.streams.get(source)
+        prices = (price for price, _ in self._certified_at(source, value.key, value.time))
+        reference = next(prices, stream.latest_price(value.key) if stream else None)
+        return 0 if reference is None else abs(value.price - reference) / max(abs(reference), 1)
 
     def _certified_at(self, source: FeedSource, key: bytes, time: int) -> Iterator[tuple[int, int]]:
         for run in self.runs_of(source):

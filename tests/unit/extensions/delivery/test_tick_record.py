@@ -109,3 +109,27 @@ def test_a_finding_lasts_a_day_whatever_follows_it() -> None:
     assert len(findings.current(1)) == MAX_PER_VERDICT + MAX_PER_FEED
     assert findings.current(ALERT_S[Verdict.UNCERTIFIED] - 1)[0] == first
     assert findings.current(ALERT_S[Verdict.UNCERTIFIED]) == []
+
+
+def test_harmless_findings_cannot_keep_a_larger_deviation_from_alerting() -> None:
+    findings = Findings()
+    added = [Finding(Verdict.UNCERTIFIED, "1", "feed", str(number), "", "1", "1") for number in range(7)]
+    for finding, deviation in zip(added, (0.001, 0.001, 0.001, 0.002, 0.08, 0.001, 0.05), strict=True):
+        findings.add(finding, 0, deviation)
+    assert findings.current(1) == [*added[:MAX_PER_FEED], added[4]]
+    assert findings.current(ALERT_S[Verdict.UNCERTIFIED]) == []
+
+
+def test_a_deviation_is_measured_from_the_same_tick_or_else_from_the_latest(record: TickRecord) -> None:
+    record.add_certified(RUN, TICK + 2, FeedValue(200, TIME).word, None)
+    record.add_certified(RUN, TICK + 1, FeedValue(300, TIME).word, None)
+    assert record.deviation(SOURCE, FeedValue(150, TIME)) == 0.5
+    record.prune(TIME + 2 * RETENTION_S)
+    assert record.deviation(SOURCE, FeedValue(150, TIME)) == 0.25
+
+    keyed, tree = TickRecord(), KeyedTree.from_mapping({"BTC": (0, 0), "ETH": (-100, 0)})
+    keyed.add_certified(RUN, TICK, tree.root, tree)
+    deviations = [
+        keyed.deviation(SOURCE, FeedValue(-90, TIME + 3, key)) for key in (*tree.keys.ids, b"other")
+    ]
+    assert sorted(deviations) == [0, 0.1, 90]
