@@ -244,6 +244,9 @@ async def test_forgers_of_a_price_are_exposed_and_stay_liable_whatever_they_choo
     with patch.object(oracle.chain, "calls_of", AsyncMock(return_value=[])):
         await oracle.expose(hidden, 5_405)
 
+    # Prices that look true must not take the false price's place in the alert.
+    await oracle.expose(await update(prove(19, PRICE + 1), prove(20, 5_407), prove(21, PRICE - 1)), 5_407)
+
     await update(prove(45, PRICE))  # a tick that the node missed
     assert [alert.labels["severity"] for alert in await oracle.new_alerts()] == ["warning"]
 
@@ -284,7 +287,26 @@ async def test_a_forged_key_in_a_pull_feed_on_a_destination_chain_is_exposed(dri
                 raise ChainError(Reason.ENDPOINT_REFUSED, "Specify an address.")
             return await read(query, convert)
 
-        halting = await oracle.update(oracle.prove(13, 1))
+        # An endpoint refuses a block with too many events, which any contract can emit.
+        await oracle.send(IMPOSTOR, next(iter(EVENTS)) + bytes(64))
+        assert await oracle.new_alerts() == []
+        flooded = (await remote.chain.head()).number + 1
+
+        async def refuse_flood(query: Any, convert: Any, read: Any = remote.chain.logs) -> Any:
+            has_block = int(query["fromBlock"], 16) <= flooded <= int(query["toBlock"], 16)
+            if has_block and str(IMPOSTOR) in query.get("address", [str(IMPOSTOR)]):
+                raise ChainError(Reason.ENDPOINT_REFUSED, "The query returned more than 10000 results.")
+            return await read(query, convert)
+
+        with patch.object(remote.chain, "logs", refuse_flood):
+            await oracle.expose(await oracle.update(oracle.prove(13, 5_401)), 5_401)
+        with (
+            patch.object(remote.chain, "logs", AsyncMock(side_effect=ChainError(Reason.ENDPOINT_REFUSED))),
+            pytest.raises(ChainError),
+        ):
+            await oracle.audit.poll()
+
+        halting = await oracle.update(oracle.prove(14, 1))
         with (
             patch.object(remote.chain, "logs", AsyncMock(side_effect=ChainError(Reason.CHAIN_UNREACHABLE))),
             pytest.raises(ChainError),

@@ -10,6 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
+import structlog
+
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.decoding import decode_chain_logs
@@ -24,6 +26,7 @@ from hourglass.extensions.delivery.contracts.feed_events import (
     build_view_call,
     read_identity,
 )
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 
 LOOK_BACK = BlockSpan(seconds=600, min_blocks=50)
@@ -35,6 +38,8 @@ MAX_BLOCKS, MAX_NEW_EMITTERS, MAX_NEW_FEEDS = 1_000, 500, 20
 MAX_EMITTERS = 8_192
 RECHECK_POLLS = 20
 """The polls after which a failed query without addresses, and a contract that seemed to be no feed, are tried again."""
+
+log = structlog.get_logger(__name__)
 
 
 @dataclass
@@ -72,15 +77,42 @@ class FeedLogs:
         if self.finds_all_feeds or is_recheck:
             with suppress(ChainError):
                 logs = await self._read(None, first, last)
-        is_complete = logs is not None
+        is_complete, self.is_overloaded = logs is not None, last < head.number
         if logs is None:
             addresses = list(dict.fromkeys((*named, *self._feeds)))[: max(len(named), MAX_NEW_EMITTERS)]
-            logs = await self._read(addresses or [self.state_machine], first, last)
+            logs = await self._read_contracts(addresses or [self.state_machine], first, last)
         self._failures = 0 if is_complete else self._failures + 1
-        self.is_overloaded = last < head.number
-        await self._identify(sorted({log.emitter for log in logs}, key=lambda emitter: emitter not in named))
+        await self._identify(
+            sorted({each.emitter for each in logs}, key=lambda emitter: emitter not in named)
+        )
         self._starts.append(last + 1)
-        return [(identity, log) for log in logs if (identity := self._feeds.get(log.emitter))]
+        return [(identity, each) for each in logs if (identity := self._feeds.get(each.emitter))]
+
+    async def _read_contracts(self, addresses: list[Address], first: int, last: int) -> list[ChainLog]:
+        """Read these contracts' events, and skip each contract whose events the endpoint refuses to return.
+
+        Any contract can pose as a feed and fill one block with more events than an endpoint returns. Without skipping
+        that contract, the cursor would never pass the block.
+        """
+        try:
+            return await self._read(addresses, first, last)
+        except ChainError as error:
+            if error.reason is not Reason.ENDPOINT_REFUSED:
+                raise
+        # The state machine emits no feed events, so this fails only if the endpoint refuses the blocks themselves.
+        await self._read([self.state_machine], first, last)
+        if half := len(addresses) // 2:
+            parts = addresses[:half], addresses[half:]
+            return [each for part in parts for each in await self._read_contracts(part, first, last)]
+        self.is_overloaded = True
+        log.warning(
+            "the endpoint refuses a feed's events, so its updates were not checked",
+            chain=str(self.chain.chain_id),
+            feed=str(addresses[0]),
+            first_block=first,
+            last_block=last,
+        )
+        return []
 
     async def _read(self, addresses: list[Address] | None, first: int, last: int) -> list[ChainLog]:
         query: dict[str, object] = {"topics": [["0x" + topic.hex() for topic in EVENTS]]}
@@ -93,7 +125,7 @@ class FeedLogs:
             )
 
         ranges = read_in_ranges(read, BlockNumber(first), BlockNumber(last), size=RangeSize())
-        return [log async for _, logs in ranges for log in logs]
+        return [each async for _, logs in ranges for each in logs]
 
     async def _identify(self, emitters: list[Address]) -> None:
         """Find the feeds among new emitters. Most are Chainlink's and Pyth's contracts, which emit the same events."""
