@@ -17,6 +17,8 @@ KEY_WAIT_SHARE = 0.8
 """The share of an interval in which a tick may wait for its keys. The rest is for signing."""
 MAX_KEY_WAIT_S = 10.0
 """The longest wait for a tick's keys. A gas deposit pays for a feed's update only within 30 s of the tick."""
+SIGNING_S = 1.0
+"""The time allowed for a proposal to reach the agents, and for their signatures to return."""
 
 
 def submission_order(
@@ -101,3 +103,11 @@ def fallback_hold_s(round: Round, aggregators: int, interval_s: int) -> float:
     Agents add `key_wait_s` where that longer wait applies.
     """
     return (round % aggregators) * min(interval_s, round_timeout_s(interval_s)) / 2
+
+
+def fallback_overrun_s(aggregators: int, interval_s: int) -> float:
+    """Return how long after a tick's end agents may sign the proposal of a backup that waited for the tick's keys."""
+    if aggregators < 2:
+        return 0.0
+    hold_s = fallback_hold_s(Round(aggregators - 1), aggregators, interval_s)
+    return max(0.0, fallback_timeout_s(interval_s) + hold_s + SIGNING_S - (1 - KEY_WAIT_SHARE) * interval_s)

@@ -73,7 +73,7 @@ def serve(
             attack = second and asyncio.create_task(propose_first(network, second, collude))
             await asyncio.sleep(BLOCK_S + 0.5)
             network.streams.certified.connect(note)
-            await asyncio.sleep(TICKS.stop * interval_s)
+            await asyncio.sleep((TICKS.stop + 1) * interval_s)
             if attack:
                 attack.cancel()
         return [served[tick] for tick in TICKS]
@@ -143,6 +143,18 @@ def test_a_late_quorum_does_not_wait_beyond_the_end_of_a_long_tick() -> None:
 def test_a_colluding_backup_drops_no_key_while_the_leader_waits() -> None:
     for tick in serve(racing(TRUE | {"ETH": 1}), 33, {3: {}}.get):
         assert tick.values == (TRUE if tick.has_honest_leader else {"BTC": 9})
+
+
+@pytest.mark.parametrize("interval_s", [4, 6, 10])
+@pytest.mark.parametrize("share_of_interval", [0.7, 0.95], ids=["in time", "too late"])
+def test_a_wait_for_a_key_loses_no_tick_while_its_leader_is_down(
+    interval_s: int, share_of_interval: float
+) -> None:
+    observed = [(TRUE, share_of_interval * interval_s), (TRUE | {"ETH": 1}, 0), *[(TRUE, 0)] * 3]
+    workflows = [markets(*each, interval=interval_s) for each in observed]
+    expected = TRUE if share_of_interval < 0.8 else {"BTC": 9}
+    for tick in serve(workflows, 33, collude=lambda _: None, interval_s=interval_s):
+        assert expected.items() <= tick.values.items() <= TRUE.items()
 
 
 @pytest.mark.parametrize(("interval_s", "late_s", "limit_s"), [(1, 0.95, 1), (30, 20, 11)])
