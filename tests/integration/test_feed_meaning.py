@@ -15,10 +15,13 @@ from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.cli.doctor.contracts import check_contracts, check_network_contracts
 from hourglass.cli.doctor.released_contracts import UNCHECKED_MEANING
+from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.project import contracts
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import read_addresses
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
 
 __all__ = ["service"]
@@ -249,3 +252,14 @@ async def test_a_feed_without_a_policy_gets_no_version_with_other_decimals(servi
             await service.command("workflow register plain.py")
         edit(service, "plain.py", "decimals=6", "decimals=6, sign_definition=True")
     await service.command("workflow register plain.py")
+
+
+async def test_a_local_network_starts_no_workflow_whose_feed_has_other_decimals(service):
+    write_project(service.folder, "price-oracle")
+    edit(service, "hourglass.yaml", "decimals(workflow.py:price)", "18")
+    await deploy(service)
+    network = load_network(service.folder.with_name("network.yaml"))
+    with fresh_imports(service.folder, service.anvil.chain_id):
+        workflow = load_workflow("workflow.py")
+    with pytest.raises(ConfigError, match="has 18 decimals, and 'price' states 8"):
+        await start_declared_schedules(network, workflow, "1")

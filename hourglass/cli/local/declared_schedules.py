@@ -5,6 +5,7 @@ from typing import Any
 
 from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.sending import open_silent_payer
+from hourglass.operations.feeds.known_feeds import check_known_feeds
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.registration import register
 from hourglass.operations.schedules.account import open_schedule_account
@@ -18,10 +19,13 @@ async def start_declared_schedules(
 ) -> list[dict[str, Any]]:
     """Register a workflow with the network file's account, and create the schedules that its code declares.
 
-    Each timed schedule also starts one execution immediately.
+    Each timed schedule also starts one execution immediately. Raises ConfigError if a feed would reject or misread
+    the workflow's values.
     """
     async with open_silent_payer(network) as payer:
-        account, definition = await open_schedule_account(payer), workflow.compile()
+        definition = workflow.compile()
+        await check_known_feeds(payer, None, definition)
+        account = await open_schedule_account(payer)
         latest = await payer.chain.latest_workflow(payer.address, workflow.name)
         if latest is not None and with_release(latest.definition, None) == definition:
             # Schedules need no new version, so keep the release that the latest version may name.

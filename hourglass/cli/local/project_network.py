@@ -19,6 +19,7 @@ from hourglass.cli.local.handler_access import with_access, with_sandbox
 from hourglass.cli.local.project import LocalProject
 from hourglass.client.execution import Execution
 from hourglass.operations.connection import Connection
+from hourglass.operations.feeds.known_feeds import check_known_feeds
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.registration import register
@@ -134,7 +135,9 @@ async def start_project_network(
             if schedules and workflow.runs_by_itself:
                 await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER)
             else:
-                await register(Payer(config, chain, sender), workflow.compile(), policy_timeout_s=inf)
+                payer, definition = Payer(config, chain, sender), workflow.compile()
+                await check_known_feeds(payer, None, definition)
+                await register(payer, definition, policy_timeout_s=inf)
         sources = Sources(
             config.aggregators, "", {str(address): name for address, name in config.names.items()}
         )
