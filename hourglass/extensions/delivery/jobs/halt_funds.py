@@ -1,7 +1,5 @@
 """Checks that an aggregator could advance the gas of a halt during a gas spike, before there is one."""
 
-from functools import partial
-
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.fees.gas_deposits import GasAccount
@@ -16,11 +14,11 @@ class HaltFunds:
     """The balance and spending limits of an aggregator's account on one chain."""
 
     def __init__(self, sender: TransactionSender) -> None:
-        self._spending = sender.spending
-        self._balance = CachedRead(partial(sender.chain.balance, sender.account.address), BALANCE_TTL_S)
+        self._sender = sender
+        self._balance = CachedRead(lambda: sender.chain.balance(sender.account.address), BALANCE_TTL_S)
 
     async def suffice(self, deposit: GasAccount) -> bool:
         """Return True if the account could send a halt that this deposit would reimburse. Raises ChainError."""
         base_fee = spike_base_fee_wei(deposit.max_gas_price)
         quote = FeeQuote(base_fee, refunded_tip(base_fee))
-        return self._spending.allows_urgent(HALT_GAS, quote, await self._balance.read())
+        return self._sender.spending.allows_urgent(HALT_GAS, quote, await self._balance.read())
