@@ -7,6 +7,7 @@ import asyncio
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from decimal import Decimal
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -289,7 +290,7 @@ def test_one_bad_source_leaves_every_price_and_a_third_of_the_tick(
     file: str, name: str, interval_s: int, delay_s: float, status: int
 ) -> None:
     module, in_flight = load_file(TEMPLATES / f"price-oracle/{file}.py"), set[httpx.Request]()
-    phase, price = getattr(module, name), 5 * 10 ** getattr(module, name).decimals
+    phase, price = getattr(module, name), Decimal(5)
 
     async def source(request: httpx.Request) -> httpx.Response:
         is_bad = request.url.host == module.SOURCES[0]
