@@ -63,6 +63,11 @@ class BaseCall:
         return False
 
     @property
+    def overdraft_account(self) -> Address | None:
+        """The sponsor in whose name an urgent call may overdraw the spending limit for third parties."""
+        return None
+
+    @property
     def min_gas(self) -> int:
         """The minimum gas limit for the transaction, regardless of the endpoint's estimate."""
         return 0

@@ -20,6 +20,7 @@ from hourglass.chain.builds import Build
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import deploy_if_missing
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS_0_7, build_call
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
@@ -51,7 +52,7 @@ class Relayer:
 
     def __init__(self, feed: Feed) -> None:
         self.feed, self.service, self.chain = feed, feed.service, evm(feed.service.world)
-        self.receipts = []
+        self.receipts, self.lost_to_third_parties_wei = [], 0
 
     async def start_day(self) -> "Relayer":
         await self.service.anvil.request("anvil_setBalance", str(RELAYER), hex(ETHER))
@@ -64,6 +65,7 @@ class Relayer:
         settings = ChainConfig(**self.service.deployed.settings(anvil.rpc_url, anvil.chain_id))
         limit = AggregatorConfig.model_fields["strangers_ether_per_day"].default
         sender = TransactionSender.from_config(self.chain, THIRD_PARTY, settings, limit)
+        sender.spending.third_party_budget.spend(-1, self.lost_to_third_parties_wei, loop_time())
 
         async def send(call):
             await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(gwei * GWEI))
@@ -152,6 +154,14 @@ async def test_a_crash_during_a_gas_spike_ends_the_old_price(service: Service, l
         while price > PRICE // 8:
             price = price * 90 // 100
             assert await relayer.certify(price, gwei=500, after_s=600) == price
+
+
+async def test_a_crash_lands_after_third_parties_have_used_up_their_limit(service: Service) -> None:
+    relayer = await Relayer(await funded_template(service)).start_day()
+    assert await relayer.certify(PRICE, gwei=1) == PRICE
+    relayer.lost_to_third_parties_wei = ETHER
+    assert await relayer.certify(PRICE // 2, gwei=500) is None
+    assert relayer.alerts == {"FeedHalted"}
 
 
 async def test_a_falling_market_leaves_the_gas_to_end_the_old_price(service: Service) -> None:

@@ -142,9 +142,7 @@ class Broadcaster:
         self.spending.require_within_limits(quote, extra_wei, self.nonces.reserved_wei(), is_urgent=is_urgent)
         if call is not None:
             try:
-                self.spending.require_third_party_budget(
-                    tracked.cause, extra_wei, self.nonces.reserved_wei(for_strangers=True)
-                )
+                self.spending.require_third_party_budget(call, tracked.cause, extra_wei, self.nonces)
             except ChainError as refusal:
                 tracked.call, tracked.outcome = None, NonceAbandoned(refusal)
                 return

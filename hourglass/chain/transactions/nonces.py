@@ -17,7 +17,7 @@ from hourglass.chain.transactions.batches import includes_call, receipt_for_call
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import TransactionCause, max_cost_wei
 from hourglass.errors import ChainError
-from hourglass.workflow.identifiers import TxHash
+from hourglass.workflow.identifiers import Address, TxHash
 
 MAX_REMEMBERED_NONCES = 256
 """Number of mined transactions to remember, so that they can be resent if a reorg removes them."""
@@ -115,6 +115,11 @@ class TrackedNonce:
     def reserved_wei(self) -> int:
         """The maximum gas cost of this nonce in wei, given that only one of its transactions can be mined."""
         return max((max_cost_wei(transaction.plan) for transaction in self.transactions), default=0)
+
+    @property
+    def overdraft_account(self) -> Address | None:
+        """The overdraft account of this nonce's call, even after the call was abandoned."""
+        return next((sent.call.overdraft_account for sent in self.transactions if sent.call), None)
 
 
 class NonceAction(Enum):

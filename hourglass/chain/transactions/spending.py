@@ -10,6 +10,7 @@ from hourglass.chain.transactions.pricing import TransactionCause, max_cost_wei,
 from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
 
 REFUNDED_PERCENT = 50
 """Percentage of the daily budget that reimbursable calls may use. The rest is reserved for certificates and other
@@ -24,6 +25,13 @@ UNPAID_PERCENT = 50
 
 The rest is reserved for third parties that pay a fee. Their gas counts against the budget until the fee vault
 reimburses it.
+"""
+OVERDRAFT_PERCENT = 100
+"""Percentage by which urgent calls may exceed the third-party budget, because anyone can use that budget up."""
+SPONSOR_OVERDRAFT_PERCENT = 50
+"""Percentage of the third-party budget that one sponsor's urgent calls may lose or tie up and still use the overdraft.
+
+A sponsor can make its own calls revert, so it must not be able to use up the overdraft of the others.
 """
 URGENT_MAX_FEE_GWEI = 600.0
 """The default fee cap of urgent calls. It leaves room for a tip at a base fee of 500 gwei, and for replacing a
@@ -97,6 +105,8 @@ class SpendingLimits:
     """Total cost of this process's mined transactions, in wei."""
     credited_wei: int = field(default=0, init=False)
     """Total ether that the fee vault credited to the account in this process's transactions, in wei."""
+    _urgent_losses: dict[Address, Budget] = field(default_factory=dict, init=False)
+    """The losses of urgent calls by sponsor. Sponsors without a loss in the last 24 hours are removed."""
     _capped_until: dict[TransactionCause, float] = field(default_factory=dict, init=False)
 
     @property
@@ -108,15 +118,15 @@ class SpendingLimits:
         """Return the upper limit on the fee per gas of an urgent or an ordinary transaction, in wei."""
         return max(self.max_fee_wei, to_wei(self.urgent_max_fee_gwei, GWEI_DECIMALS) if is_urgent else 0)
 
-    def allows_urgent(self, gas: int, quote: FeeQuote, balance_wei: int) -> bool:
-        """Return True if the balance and all limits would admit a paying third party's urgent call at these fees."""
-        cap_wei, now = self.fee_cap_wei(is_urgent=True), loop_time()
+    def allows_urgent(self, sponsor: Address, gas: int, quote: FeeQuote, balance_wei: int) -> bool:
+        """Return True if the balance and all limits would admit this sponsor's urgent call at these fees."""
+        cap_wei = self.fee_cap_wei(is_urgent=True)
         wei = max_cost_wei(plan_transaction(0, gas, quote, cap_wei))
         return (
             quote.base_fee_wei <= cap_wei
             and wei <= balance_wei
-            and self.third_party_budget.can_afford(wei, 0, now)
-            and self.budget.can_afford(wei, 0, now, THIRD_PARTY_PERCENT)
+            and self.budget.can_afford(wei, 0, loop_time())
+            and (self._find_exceeded_limit(wei, 0) is None or self._fits_overdraft(sponsor, wei, 0, 0))
         )
 
     @property
@@ -139,7 +149,7 @@ class SpendingLimits:
             quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if can_wait else 100, is_urgent=call.is_urgent
         )
         percent = UNPAID_PERCENT if cause is TransactionCause.STRANGER else 100
-        self.require_third_party_budget(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
+        self.require_third_party_budget(call, cause, wei, nonces, percent)
 
     def require_within_limits(
         self,
@@ -164,23 +174,40 @@ class SpendingLimits:
             )
 
     def require_third_party_budget(
-        self, cause: TransactionCause, more_wei: int, reserved_wei: int, percent: int = 100
+        self, call: Call, cause: TransactionCause, more_wei: int, nonces: NonceTracker, percent: int = 100
     ) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if a third-party transaction would exceed the third-party budget, or
-        use the part of the daily budget that is reserved for creators.
+        use the part of the daily budget that is reserved for creators. An urgent call may use its sponsor's overdraft.
         """
         if cause is TransactionCause.CREATOR or not more_wei:
             return
-        if not self.third_party_budget.can_afford(more_wei, reserved_wei, loop_time(), percent):
-            limit = "the remaining third-party budget"
-        elif not self.budget.can_afford(more_wei, reserved_wei, loop_time(), THIRD_PARTY_PERCENT):
-            limit = f"the {THIRD_PARTY_PERCENT} % of `budget_ether_per_day` that third parties may use"
-        else:
+        reserved_wei = nonces.reserved_wei(for_strangers=True)
+        if (limit := self._find_exceeded_limit(more_wei, reserved_wei, percent)) is None:
             return
+        if (sponsor := call.overdraft_account) is not None:
+            own = (tracked for tracked in nonces.open.values() if tracked.overdraft_account == sponsor)
+            own_wei = sum(tracked.reserved_wei for tracked in own)
+            if self._fits_overdraft(sponsor, more_wei, reserved_wei, own_wei):
+                return
         self._capped_until[cause] = loop_time() + CAPPED_COOLDOWN_S
         raise ChainError(
             Reason.STRANGERS_CAPPED, f"The transaction could cost {more_wei} wei more, which exceeds {limit}."
         )
+
+    def _find_exceeded_limit(self, more_wei: int, reserved_wei: int, percent: int = 100) -> str | None:
+        """Name the limit that a third party's transaction would exceed, if any."""
+        if not self.third_party_budget.can_afford(more_wei, reserved_wei, loop_time(), percent):
+            return "the remaining third-party budget"
+        if not self.budget.can_afford(more_wei, reserved_wei, loop_time(), THIRD_PARTY_PERCENT):
+            return f"the {THIRD_PARTY_PERCENT} % of `budget_ether_per_day` that third parties may use"
+        return None
+
+    def _fits_overdraft(self, sponsor: Address, more_wei: int, reserved_wei: int, own_wei: int) -> bool:
+        """`own_wei` is the part of `reserved_wei` that the sponsor's urgent calls tie up."""
+        now, shared = loop_time(), self.third_party_budget
+        losses = self._urgent_losses.get(sponsor, Budget(shared.limit_wei))
+        fits_share = losses.can_afford(more_wei, own_wei, now, SPONSOR_OVERDRAFT_PERCENT)
+        return fits_share and shared.can_afford(more_wei, reserved_wei, now, 100 + OVERDRAFT_PERCENT)
 
     def require_third_party_cap_not_reached(self, cause: TransactionCause) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if this kind of third party recently reached its spending limit."""
@@ -194,8 +221,15 @@ class SpendingLimits:
         lost_wei = 0 if tracked.cause is TransactionCause.CREATOR or is_reimbursed else receipt.net_cost_wei
         self.budget.spend(tracked.nonce, receipt.net_cost_wei, loop_time())
         self.third_party_budget.spend(tracked.nonce, lost_wei, loop_time())
+        if (sponsor := tracked.overdraft_account) is not None:
+            self._record_urgent_loss(sponsor, tracked.nonce, lost_wei)
         if not tracked.is_counted:
             self.gas_used += receipt.gas_used
             self.spent_wei += receipt.cost_wei
             self.credited_wei += receipt.credited_wei
             tracked.is_counted = True
+
+    def _record_urgent_loss(self, sponsor: Address, nonce: int, wei: int) -> None:
+        now, losses = loop_time(), self._urgent_losses
+        losses.setdefault(sponsor, Budget(self.third_party_budget.limit_wei)).spend(nonce, wei, now)
+        self._urgent_losses = {account: lost for account, lost in losses.items() if lost.used_wei(now) > 0}

@@ -1,15 +1,16 @@
 """An urgent call lands at a base fee of 500 gwei with the default settings, but keeps a fee cap that is set."""
 
 import asyncio
+from itertools import count
 
 import pytest
 from account_model import GAS, GWEI, AccountModel
 
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Budget
+from hourglass.chain.transactions.spending import DAY_S, Budget
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.reimbursement import UrgentFeedUpdate
 from hourglass.reasons import Reason
@@ -77,5 +78,92 @@ def test_an_urgent_call_that_fits_the_limit_is_sent_although_a_larger_call_was_j
         await asyncio.sleep(1)
         model.mine()
         assert (await halt).succeeded
+
+    run_simulated(main, 0)
+
+
+HONEST, HOSTILE, *OTHERS = (Address(bytes([number]) * 20) for number in range(1, 20))
+LIMIT_WEI = 4 * GAS * 600 * GWEI
+"""Admits three transactions in the spike, of which one fits a sponsor's share of the overdraft."""
+
+
+class Spike:
+    """A sender at 500 gwei whose calls nobody reimburses, as if they had reverted on-chain."""
+
+    def __init__(self) -> None:
+        self.model = AccountModel(600 * GWEI, 500 * GWEI)
+        self.sender, self.numbers = sender_on(self.model), count()
+        self.sender.spending.third_party_budget = Budget(LIMIT_WEI)
+
+    def start(self, sponsor: Address | None) -> asyncio.Task:
+        data = next(self.numbers).to_bytes(4, "big")
+        call = UrgentFeedUpdate(TARGET, data, sponsor=sponsor) if sponsor else CallContract(TARGET, data)
+        return asyncio.create_task(self.sender.send(call, TransactionCause.PAYING_STRANGER))
+
+    async def lands(self, sponsor: Address | None) -> bool:
+        sending = self.start(sponsor)
+        while not sending.done():
+            await asyncio.sleep(1)
+            self.model.mine()
+        if error := sending.exception():
+            assert error.reason in (Reason.STRANGERS_CAPPED, Reason.SPEND_CAPPED)
+        return error is None
+
+    async def exhaust(self, *sponsors: Address | None) -> None:
+        for sponsor in sponsors:
+            while await self.lands(sponsor):
+                pass
+
+    def foresees_halt(self, sponsor: Address) -> bool:
+        return self.sender.spending.allows_urgent(sponsor, GAS, FeeQuote(500 * GWEI, GWEI), 10**18)
+
+
+@pytest.mark.parametrize("spenders", [[None], [HOSTILE], [None, HOSTILE], [HOSTILE, None, HOSTILE]])
+def test_neither_third_parties_nor_one_creator_keep_out_anothers_halt(spenders: list) -> None:
+    async def main() -> None:
+        spike = Spike()
+        await spike.exhaust(*spenders)
+        assert spike.foresees_halt(HOSTILE) == (HOSTILE not in spenders)
+        assert spike.foresees_halt(HONEST)
+        assert await spike.lands(HONEST)
+        assert not await spike.lands(None), "only urgent calls overdraw"
+
+    run_simulated(main, 0)
+
+
+def test_one_creators_pending_calls_keep_out_no_other_halt() -> None:
+    async def main() -> None:
+        spike = Spike()
+        await spike.exhaust(None)
+        flood = [spike.start(HOSTILE) for _ in range(10)]
+        await asyncio.sleep(1)
+        assert len(spike.model.pool) == 1
+        assert await spike.lands(HONEST)
+        await asyncio.gather(*flood, return_exceptions=True)
+
+    run_simulated(main, 0)
+
+
+def test_many_creators_cost_at_most_twice_the_limit_and_their_shares_return_after_a_day() -> None:
+    async def main() -> None:
+        spike = Spike()
+        await spike.exhaust(None, HOSTILE, *OTHERS)
+        assert LIMIT_WEI < spike.sender.spending.spent_wei <= 2 * LIMIT_WEI
+        assert not spike.foresees_halt(HONEST)
+        await asyncio.sleep(DAY_S)
+        await spike.exhaust(None)
+        assert await spike.lands(HOSTILE)
+
+    run_simulated(main, 0)
+
+
+def test_a_halt_may_use_the_end_of_the_daily_budget_but_no_more() -> None:
+    async def main() -> None:
+        spike = Spike()
+        spike.sender.spending.budget = Budget(LIMIT_WEI)
+        await spike.exhaust(None)
+        assert await spike.lands(HONEST)
+        await spike.exhaust(*OTHERS)
+        assert spike.sender.spending.spent_wei <= LIMIT_WEI
 
     run_simulated(main, 0)

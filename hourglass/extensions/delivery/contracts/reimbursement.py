@@ -34,6 +34,7 @@ class ReimbursedFeedUpdate(CallContract):
 
     is_allowlisted: bool = field(default=False, compare=False)
     """True if the aggregator would also pay for this update itself, because `feeds_of` lists the creator."""
+    sponsor: Address | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +43,11 @@ class UrgentFeedUpdate(ReimbursedFeedUpdate):
 
     is_essential = True
     is_urgent = True
+
+    @property
+    def overdraft_account(self) -> Address | None:
+        """The owner of the gas deposit."""
+        return self.sponsor
 
 
 @dataclass(frozen=True, slots=True)

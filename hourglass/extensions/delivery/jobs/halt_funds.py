@@ -6,6 +6,7 @@ from hourglass.chain.fees.gas_deposits import GasAccount
 from hourglass.chain.fees.gas_reserves import HALT_GAS, spike_base_fee_wei
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.workflow.identifiers import Address
 
 BALANCE_TTL_S = 300.0
 
@@ -17,8 +18,8 @@ class HaltFunds:
         self._sender = sender
         self._balance = CachedRead(lambda: sender.chain.balance(sender.account.address), BALANCE_TTL_S)
 
-    async def suffice(self, deposit: GasAccount) -> bool:
+    async def suffice(self, sponsor: Address, deposit: GasAccount) -> bool:
         """Return True if the account could send a halt that this deposit would reimburse. Raises ChainError."""
         base_fee = spike_base_fee_wei(deposit.max_gas_price)
         quote = FeeQuote(base_fee, refunded_tip(base_fee))
-        return self._sender.spending.allows_urgent(HALT_GAS, quote, await self._balance.read())
+        return self._sender.spending.allows_urgent(sponsor, HALT_GAS, quote, await self._balance.read())

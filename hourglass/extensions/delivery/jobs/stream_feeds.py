@@ -163,7 +163,7 @@ class StreamFeedWork(Work[TrackedFeed]):
             elif tracked.keys_for_reserve():
                 tracked.paid_from = self.now
         if self.funds is not None and tracked.offer.account is not None and tracked.offer.reserve.size:
-            tracked.can_afford_halt = await self.funds.suffice(tracked.offer.account)
+            tracked.can_afford_halt = await self.funds.suffice(tracked.value.creator, tracked.offer.account)
         tracked.declined = declined
         if declined and declined.detail != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined.detail, **self.log_fields(tracked))
@@ -360,9 +360,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         function = "updateFeedFromReserve" if is_urgent else "updateFeed"
         paid = build_call(offer.deposits, function, creator, feed.account, proof.encode())
         if not (refusal := await self.reimbursements.refusal(offer, paid)):
-            await self._send(
-                tracked, kind(paid.to, paid.data, is_allowlisted=creator in self.creators), proof
-            )
+            call = kind(paid.to, paid.data, is_allowlisted=creator in self.creators, sponsor=creator)
+            await self._send(tracked, call, proof)
         return refusal
 
     async def _send(self, tracked: TrackedFeed, call: CallContract, proof: StreamProof) -> None:

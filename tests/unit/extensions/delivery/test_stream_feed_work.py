@@ -22,7 +22,7 @@ from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasTarget
 from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.tables.acceptance import TableId
-from hourglass.chain.transactions.nonces import NonceTracker
+from hourglass.chain.transactions.nonces import NonceTracker, TrackedNonce
 from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
@@ -421,8 +421,9 @@ async def test_losses_on_a_deposit_count_against_the_third_party_limit() -> None
     def mine(nonce: int, credited_wei: int) -> None:
         limits.require_budget_for_new_transaction(call, cause, quote, 400, NonceTracker())
         receipt = Receipt(b"", 1, bool(credited_wei), 400, 1, (), credited_wei=credited_wei)
-        tracked = SimpleNamespace(nonce=nonce, cause=cause, is_counted=False)
-        limits.record_cost(cast("Any", tracked), cast("Any", SimpleNamespace(call=call)), receipt)
+        limits.record_cost(
+            TrackedNonce(nonce, call, 0.0, cause), cast("Any", SimpleNamespace(call=call)), receipt
+        )
 
     for nonce, credited_wei in enumerate((390, 390, 390, 0, 0)):
         mine(nonce, credited_wei)
