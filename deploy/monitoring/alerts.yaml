@@ -250,7 +250,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The gas deposit of {{ $labels.creator }} does not pay for the updates of {{ $value }} feeds on chain {{ $labels.chain }}."
-          description: "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, or gas costs more than its cap. Only the creator can change that."
+          description: "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, gas costs more than its cap, or it does not list this relayer. Only the creator can change that."
 
       - alert: HourglassGasDepositLow
         expr: >-

@@ -275,7 +275,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, chain: "8453", creator: "0xc0"}
             exp_annotations:
               summary: "The gas deposit of 0xc0 does not pay for the updates of 1 feeds on chain 8453."
-              description: "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, or gas costs more than its cap. Only the creator can change that."
+              description: "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, gas costs more than its cap, or it does not list this relayer. Only the creator can change that."
       - {eval_time: 25m, alertname: HourglassFeedUnpaid, exp_alerts: []}
 
   - name: neither the reserve nor the aggregator could pay for a halt

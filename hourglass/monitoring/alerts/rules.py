@@ -338,8 +338,8 @@ RULES = (
         AlertSeverity.WARNING,
         "The gas deposit of {{ $labels.creator }} does not pay for the updates of {{ $value }} feeds on chain "
         "{{ $labels.chain }}.",
-        "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, or gas costs more "
-        "than its cap. Only the creator can change that.",
+        "`hourglass why EXECUTION` says whether the deposit is empty, its daily limit is reached, gas costs more "
+        "than its cap, or it does not list this relayer. Only the creator can change that.",
     ),
     Rule(
         "HourglassGasDepositLow",
