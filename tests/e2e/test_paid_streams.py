@@ -203,7 +203,8 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
         earned = 0
         for operator, stake in zip(present, STAKES, strict=False):
             assert rows[operator]["signed"] > ticks / 2
-            _phase, claim = await service.run("fees", "claim", execution, "--operator", operator)
+            phase, claim = await service.run("fees", "claim", execution, "--operator", operator)
+            assert "nothing was paid" not in phase["outcome"]
             credit = await vault.credit(None, Address.parse(operator))
             assert credit == wei(claim["share"]) == rows[operator]["signed"] * PER_TICK * stake // sum(STAKES)
             earned += credit
