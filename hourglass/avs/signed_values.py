@@ -10,7 +10,7 @@ from secrets import token_bytes
 from typing import Any
 
 from hourglass.avs.offences import Kind, Liable, find_excuse, kind_of_result, rule_of
-from hourglass.avs.tick_liability import choose_terms, read_versions
+from hourglass.avs.tick_liability import choose_terms
 from hourglass.bls.signatures import COEFFICIENT_BYTES, default_backend
 from hourglass.certificate import digests
 from hourglass.certificate.certification import AnyTable, signers_of
@@ -38,6 +38,7 @@ from hourglass.chain.submitted_certificate import (
 from hourglass.common.keccak import keccak
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, FeedValue, values_in
+from hourglass.extensions.delivery.contracts.feed_thresholds import read_versions
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
