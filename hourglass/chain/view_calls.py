@@ -144,9 +144,10 @@ class ContractCalls:
         )
         return root if any(root) and root != EMPTY_TRIE_ROOT else None
 
-    async def code(self, address: Address) -> bytes:
-        """Return the runtime code at an address, which is empty if there is no contract."""
-        return await self.request_decoded(parse_hex_bytes, "eth_getCode", str(address), "latest")
+    async def code(self, address: Address, block: int | None = None) -> bytes:
+        """Return the runtime code at an address after `block` or now, which is empty if there is no contract."""
+        tag = "latest" if block is None else hex(block)
+        return await self.request_decoded(parse_hex_bytes, "eth_getCode", str(address), tag)
 
     async def has_code(self, address: Address) -> bool:
         """Return True if a contract is deployed at the address."""

@@ -238,7 +238,7 @@ async def test_forgers_of_a_price_are_exposed_and_stay_liable_whatever_they_choo
     await drill.launch.source.request("evm_revert", snapshot)
     await oracle.expose(await update(prove(17, 5_404)), 5_404)
 
-    # Without a trace, only a feed that a workflow names is believed.
+    # Without a trace, the event of a feed that a workflow names still counts.
     oracle.audit.named_feeds = lambda: [oracle.feed]
     hidden = await update(prove(18, 5_405), is_hidden=True)
     with patch.object(oracle.chain, "calls_of", AsyncMock(return_value=[])):

@@ -50,6 +50,8 @@ class FeedLogs:
     state_machine: Address
     is_overloaded: bool = False
     """True if the last poll reached one of its limits."""
+    skipped: set[Address] = field(default_factory=set)
+    """The contracts that the last poll could not identify within its limits, and whose events no poll reads again."""
     _starts: deque[int] = field(default_factory=partial(deque, maxlen=READS_PER_BLOCK))
     _feeds: BoundedCache[Address, FeedIdentity] = field(default_factory=lambda: BoundedCache(MAX_EMITTERS))
     _others: BoundedCache[Address, None] = field(default_factory=lambda: BoundedCache(MAX_EMITTERS))
@@ -86,6 +88,8 @@ class FeedLogs:
             sorted({each.emitter for each in logs}, key=lambda emitter: emitter not in named)
         )
         self._starts.append(last + 1)
+        passed = {each.emitter for each in logs if each.block < self._starts[0]}
+        self.skipped = {each for each in passed if each not in self._feeds and each not in self._others}
         return [(identity, each) for each in logs if (identity := self._feeds.get(each.emitter))]
 
     async def _read_contracts(self, addresses: list[Address], first: int, last: int) -> list[ChainLog]:

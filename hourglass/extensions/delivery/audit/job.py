@@ -23,11 +23,13 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.audit.feed_logs import FeedLogs
 from hourglass.extensions.delivery.audit.findings import ALERT_S, Finding, Findings
+from hourglass.extensions.delivery.audit.genuine_feeds import is_genuine
 from hourglass.extensions.delivery.audit.proofs import ProofSearch, is_invented
-from hourglass.extensions.delivery.audit.tick_record import Verdict
+from hourglass.extensions.delivery.audit.tick_record import RETENTION_S, Verdict
 from hourglass.extensions.delivery.audit.witness import Witness
 from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, FeedValue, decode_feed_value
-from hourglass.workflow.identifiers import Address, BasisPoints, TxHash
+from hourglass.extensions.delivery.contracts.feed_thresholds import find_streams, lower_to_feed, read_versions
+from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, TxHash
 
 POLL_INTERVAL_S = 30
 MAX_CLOCK_LEAD_S = 60
@@ -46,7 +48,9 @@ class _Suspect:
     """The values of one feed in one transaction that the record lacks."""
 
     identity: FeedIdentity
-    values: dict[FeedValue, None] = field(default_factory=dict)
+    block: BlockNumber
+    values: dict[FeedValue, bool] = field(default_factory=dict)
+    """For each value, whether it was recent when its event was read. Decoys in the queue cannot change that."""
     due_poll: int = 0
     tries: int = 0
 
@@ -131,24 +135,32 @@ class FeedAuditWork(Work[Any]):
         record, waiting = self.witness.record, Counter[Address]()
         for (feed, _), each in self._suspects.items():
             waiting[feed] += len(each.values)
-        total = waiting.total()
+        total, dropped = waiting.total(), dict.fromkeys(self.logs.skipped)
         for identity, event in events:
             value, feed, place = decode_feed_value(event), event.emitter, (event.emitter, event.tx_hash)
             if value is None or place in self._settled or identity.source not in record.streams:
                 continue
-            suspect = self._suspects.get(place) or _Suspect(identity)
+            suspect = self._suspects.get(place) or _Suspect(identity, event.block)
             if value in suspect.values or record.is_certified(identity.source, value):
                 continue
             # Every restart finds many such values. One of them is enough to count the update.
             if suspect.values and record.is_plausible_history(identity.source, value):
                 continue
             if waiting[feed] >= MAX_VALUES_PER_FEED or total >= MAX_VALUES // (1 if feed in named else 2):
-                self._dropped_until = self.now + ALERT_S[Verdict.UNVERIFIED]
+                dropped[feed] = None
                 continue
             lead_s = min(max(value.time - head.timestamp, 0), MAX_CLOCK_LEAD_S)
             suspect.due_poll = max(suspect.due_poll, self._polls + 1 + ceil(lead_s / POLL_INTERVAL_S))
-            suspect.values[value], self._suspects[place] = None, suspect
+            suspect.values[value], self._suspects[place] = value.time >= head.timestamp - RETENTION_S, suspect
             waiting[feed], total = waiting[feed] + 1, total + 1
+        for feed in dropped:
+            self._dropped_until = self.now + ALERT_S[Verdict.UNVERIFIED]
+            log.warning(
+                "the audit reached a limit, so a contract's updates were not checked",
+                chain=str(self.logs.chain.chain_id),
+                feed=str(feed),
+                last_block=head.number,
+            )
 
     async def _judge_due(self, named: Collection[Address]) -> None:
         """Judge the due updates. Named feeds come first, and the feeds of each class take turns."""
@@ -175,28 +187,47 @@ class FeedAuditWork(Work[Any]):
     def _narrow(self, suspect: _Suspect, is_named: bool) -> list[FeedValue]:
         """Drop the values that have been certified meanwhile, and return those of the rest that need a verdict."""
         record, source = self.witness.record, suspect.identity.source
-        suspect.values = {value: None for value in suspect.values if not record.is_certified(source, value)}
+        suspect.values = {
+            value: is_recent
+            for value, is_recent in suspect.values.items()
+            if not record.is_certified(source, value)
+        }
         # Anyone can deploy a feed without a limit on age, and relay old values to it.
         return [
             value
-            for value in suspect.values
-            if (is_named or record.is_recent(value)) and not record.is_plausible_history(source, value)
+            for value, is_recent in suspect.values.items()
+            if (is_named or is_recent) and not record.is_plausible_history(source, value)
         ]
 
     async def _judge(
         self, feed: Address, transaction: TxHash, suspect: _Suspect, is_named: bool
     ) -> dict[FeedValue, Verdict]:
         record, source, values = self.witness.record, suspect.identity.source, self._narrow(suspect, is_named)
-        threshold = min((run.threshold for run in record.runs_of(source)), default=BasisPoints(10_000))
+        threshold = await self._read_threshold(suspect.identity)
         search = ProofSearch(self.source_chain, self.backend, source, threshold, values)
         await search.run(self.logs.chain, transaction, feed)
         ticks = {tick.message_hash: tick for tick in search.found.values()}
         invented = {signed for signed, tick in ticks.items() if await is_invented(self.source_chain, tick)}
+        needs_no_proof = is_named or (
+            len(search.found) < len(values)
+            and suspect.identity.threshold >= threshold
+            and await is_genuine(self.source_chain, self.logs.chain, feed, suspect.identity, suspect.block)
+        )
         return {
             value: record.judge(source, value, tick, tick is not None and tick.message_hash in invented)
             for value in values
-            if (tick := search.found.get(value)) or is_named
+            if (tick := search.found.get(value)) or needs_no_proof
         }
+
+    async def _read_threshold(self, feed: FeedIdentity) -> BasisPoints:
+        """Return the share of stake that makes a value in this feed a quorum's. Raises ChainError."""
+        runs = self.witness.record.runs_of(feed.source)
+        running = min((run.threshold for run in runs), default=BasisPoints(10_000))
+        if feed.threshold >= running:
+            return running
+        # Forgers can sign any version's hash, so every version counts.
+        streams = find_streams(feed.source, await read_versions(self.source_chain, feed.source))
+        return lower_to_feed(running, feed.threshold, (phase.consensus_threshold for _, phase in streams))
 
     def _settle(
         self, feed: Address, transaction: TxHash, verdicts: dict[FeedValue, Verdict] | None = None

@@ -1,4 +1,4 @@
-"""Finds the proofs behind a feed's events. Only a quorum's certificate distinguishes a forgery from a fake event."""
+"""Finds the proofs behind a feed's events. A quorum's certificate shows that an unknown contract's event is no fake."""
 
 import asyncio
 from collections.abc import Collection
