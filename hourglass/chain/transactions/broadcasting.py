@@ -36,6 +36,8 @@ MAX_SKIPPED_NONCES = 16
 """Maximum number of nonces to try for one call when the endpoint keeps rejecting them. More rejections indicate a
 faulty endpoint.
 """
+UNAFFORDABLE_REASONS = (Reason.INSUFFICIENT_FUNDS, Reason.FEE_CAPPED, Reason.SPEND_CAPPED)
+"""The errors that reject a transaction for its maximum cost. A cancellation needs less gas, so it may still pass."""
 
 log = Logger()
 
@@ -103,8 +105,8 @@ class Broadcaster:
     async def resend(self, tracked: TrackedNonce, due: NonceAction) -> None:
         """Resend a nonce's transaction if it was dropped, or replace it with higher fees if it is stuck.
 
-        A call that would now revert is abandoned instead. A later check cancels the nonce if it blocks other
-        transactions.
+        A call that would now revert is abandoned instead, as is one that blocks other calls and cannot afford the base
+        fee. A later check cancels the nonce if it blocks other transactions.
         """
         call, gas = tracked.call, await self._estimate_resend_gas(tracked)
         if gas is None:
@@ -138,6 +140,31 @@ class Broadcaster:
                 await self._send(tracked, last.call, last.plan)
             detail = f"The transaction's fee is already at the limit of {format_gwei(max_fee)}."
             raise ChainError(Reason.FEE_TOO_LOW, detail)
+        try:
+            await self._replace(tracked, call, fee_plan, quote, is_urgent)
+        except ChainError as error:
+            is_priced_out = last is not None and last.plan.max_fee_per_gas_wei < quote.base_fee_wei
+            is_blocking = any(
+                later.waiters and later.nonce > tracked.nonce for later in self.nonces.open.values()
+            )
+            if (
+                call is None
+                or error.reason not in UNAFFORDABLE_REASONS
+                or not (is_priced_out and is_blocking)
+            ):
+                raise
+            log.warning("a stuck call is abandoned", nonce=tracked.nonce, reason=error.reason.code)
+            tracked.call, tracked.outcome = None, NonceAbandoned(error)
+
+    async def _replace(
+        self,
+        tracked: TrackedNonce,
+        call: Call | None,
+        fee_plan: TransactionPlan,
+        quote: FeeQuote,
+        is_urgent: bool,
+    ) -> None:
+        """Send a replacement or a cancellation within the spending limits. Raises ChainError."""
         extra_wei = max(0, max_cost_wei(fee_plan) - tracked.reserved_wei)
         self.spending.require_within_limits(quote, extra_wei, self.nonces.reserved_wei(), is_urgent=is_urgent)
         if call is not None:

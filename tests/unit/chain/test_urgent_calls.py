@@ -6,17 +6,18 @@ from itertools import count
 import pytest
 from account_model import GAS, GWEI, AccountModel
 
-from hourglass.chain.calls import CallContract, FeeQuote
+from hourglass.chain.calls import Call, CallContract, FeeQuote, SigningAccount
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.plan import TransactionPlan
+from hourglass.chain.transactions.pricing import TransactionCause, max_cost_wei
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import DAY_S, Budget
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.reimbursement import UrgentFeedUpdate
+from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate, UrgentFeedUpdate
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, TxHash
 
 TARGET = Address(b"\x11" * 20)
 HALT, ORDINARY = UrgentFeedUpdate(TARGET, b"halt"), CallContract(TARGET, b"other")
@@ -165,5 +166,66 @@ def test_a_halt_may_use_the_end_of_the_daily_budget_but_no_more() -> None:
         assert await spike.lands(HONEST)
         await spike.exhaust(*OTHERS)
         assert spike.sender.spending.spent_wei <= LIMIT_WEI
+
+    run_simulated(main, 0)
+
+
+class HeavyCall(CallContract):
+    min_gas = 16 * GAS
+
+
+class LimitedPool(AccountModel):
+    """A mempool that rejects a transaction whose maximum cost exceeds `limit_wei`."""
+
+    limit_wei, reason = 10**18 // 2, Reason.INSUFFICIENT_FUNDS
+
+    async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
+        if max_cost_wei(plan) > self.limit_wei:
+            raise ChainError(self.reason)
+        return await super().send(call, plan, account)
+
+    def _judge(self, call: Call | None, plan: TransactionPlan) -> None:
+        assert plan.max_fee_per_gas_wei <= self.cap_wei
+
+
+async def mine_until_done(model: AccountModel, sending: asyncio.Task) -> None:
+    while not sending.done():
+        await asyncio.sleep(1)
+        model.mine()
+
+
+@pytest.mark.parametrize(("halt", "gwei"), [(HALT, 500), (ReimbursedFeedUpdate(TARGET, b"halt"), 245)])
+@pytest.mark.parametrize("reason", [Reason.INSUFFICIENT_FUNDS, Reason.FEE_CAPPED, Reason.SPEND_CAPPED])
+def test_a_halt_cancels_a_stuck_transaction_whose_replacement_is_unaffordable(
+    halt: CallContract, gwei: int, reason: Reason
+) -> None:
+    model = LimitedPool(600 * GWEI, 20 * GWEI)
+    model.reason = reason
+
+    async def main() -> None:
+        sender = sender_on(model)
+        sender.spending.budget = Budget(model.limit_wei if reason is Reason.SPEND_CAPPED else None)
+        heavy = asyncio.create_task(sender.send(HeavyCall(TARGET, b"heavy")))
+        await asyncio.sleep(5)
+        model.base_fee_wei = gwei * GWEI
+        async with asyncio.timeout(60):
+            await mine_until_done(model, sending := asyncio.create_task(sender.send(halt)))
+        assert sending.result().succeeded
+        assert heavy.exception().reason is reason
+
+    run_simulated(main, 0)
+
+
+def test_an_unaffordable_transaction_that_blocks_nothing_is_replaced_after_a_top_up() -> None:
+    model = LimitedPool(600 * GWEI, 20 * GWEI)
+
+    async def main() -> None:
+        heavy = asyncio.create_task(sender_on(model).send(HeavyCall(TARGET, b"heavy")))
+        await asyncio.sleep(5)
+        model.base_fee_wei = 300 * GWEI
+        await asyncio.sleep(40)
+        model.limit_wei = 10**19
+        await mine_until_done(model, heavy)
+        assert heavy.result().succeeded
 
     run_simulated(main, 0)
