@@ -94,9 +94,13 @@ def describe_low_reserve(
     """Return a warning if the reserve for `subject` could not pay for a halt in a gas spike, or ""."""
     if not reserve.is_low(keys, max_gas_price):
         return ""
+    holds, needed_wei = ETHER.format_amount(reserve.left), halt_cost_wei(len(keys), max_gas_price)
+    if reserve.left >= needed_wei and keys <= reserve.keys:
+        holds = f"{ETHER.format_amount(reserve.allowance(1))} for any one key"
+        needed_wei = halt_cost_wei(1, max_gas_price)
     return (
-        f"! The reserve for {subject} holds {ETHER.format_amount(reserve.left)}, but a halt at "
+        f"! The reserve for {subject} holds {holds}, but a halt at "
         f"{format_gwei(spike_base_fee_wei(max_gas_price))} needs "
-        f"{ETHER.format_amount(halt_cost_wei(len(keys), max_gas_price))}. After a crash, the feed may keep serving "
+        f"{ETHER.format_amount(needed_wei)}. After a crash, the feed may keep serving "
         "the old price."
     )

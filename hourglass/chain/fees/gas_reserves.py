@@ -20,8 +20,10 @@ KEY_GAS = 70_000
 """An allowance for each further key, with its part of the further transactions that many keys need."""
 DEFAULT_RESERVE_WEI = 2 * WEI_PER_ETHER
 """Pays for ten urgent updates in a spike. A gradual fall by half takes seven."""
-DEFAULT_RESERVE_PER_KEY_WEI = WEI_PER_ETHER // 5
-"""Lets the first half of a reserve halt all keys and end their halts in a spike, also after the Amsterdam fork."""
+DEFAULT_RESERVE_PER_KEY_WEI = WEI_PER_ETHER // 2
+"""Lets each key's part of a reserve's last half pay for a halt of that key alone in a spike. A relayer can waste the
+first half.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +46,14 @@ class GasReserve:
         return min(self.left, max(0, self.left - half) + half * large_moves // max(1, len(self.keys)))
 
     def is_low(self, keys: frozenset[bytes], max_gas_price: int) -> bool:
-        """Return True if the reserve could not halt these keys in a spike, unless the sponsor wants no reserve."""
+        """Return True if the reserve could not halt one or all of these keys in a spike, unless none is wanted."""
         if self.is_set and not self.size:
             return False
-        return not keys <= self.keys or self.left < halt_cost_wei(len(keys), max_gas_price)
+        return (
+            not keys <= self.keys
+            or self.left < halt_cost_wei(len(keys), max_gas_price)
+            or self.allowance(1) < halt_cost_wei(1, max_gas_price)
+        )
 
 
 def is_large_move(new: int, served: int) -> bool:

@@ -149,7 +149,7 @@ async def cover(
         typer.Option(
             metavar="ETHER",
             help="The part of the deposit that a guarded feed keeps for halts and moves of over 10 %. Initially 2, "
-            "plus 0.2 for each further key, but at most half of the unreserved balance. Use 0 for none.",
+            "plus 0.5 for each further key, but at most half of the unreserved balance. Use 0 for none.",
         ),
     ] = None,
     chain: ChainOption = None,
