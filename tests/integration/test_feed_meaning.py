@@ -263,3 +263,46 @@ async def test_a_local_network_starts_no_workflow_whose_feed_has_other_decimals(
         workflow = load_workflow("workflow.py")
     with pytest.raises(ConfigError, match="has 18 decimals, and 'price' states 8"):
         await start_declared_schedules(network, workflow, "1")
+
+
+@pytest.mark.parametrize(
+    ("name", "file", "unstated"),
+    [("Feed", "workflow.py", UNSTATED), ("MarketFeed", "markets.py", UNSTATED_MARKETS)],
+    ids=["push", "pull"],
+)
+async def test_other_decimals_in_the_project_file_are_refused_while_the_deployed_feed_stays(
+    service, name, file, unstated
+):
+    """On a real network, `deploy contracts` keeps every address, so the edit leaves no second feed to compare with."""
+    write_project(service.folder, "price-oracle")
+    for change in unstated:
+        edit(service, *change)
+    await deploy(service)
+    await service.command(f"workflow register {file}")
+    feed = read_addresses(service.folder, service.anvil.chain_id)[name]
+
+    edit(service, "hourglass.yaml", "8 # literal", "6 # literal")
+    edit(service, file, 'timeout="1d2m"', 'timeout="1d3m"')
+    conflict = f"{feed} on chain 31337 has 8 decimals, and hourglass.yaml gives {name} 6"
+    with pytest.raises(ConfigError, match=conflict):
+        await service.command(f"workflow register {file}")
+    if name == "Feed":
+        assert conflict in await refusal(service)
+
+    # Stated decimals decide the scale, so the stale argument is harmless.
+    for path, stated, plain in unstated[:2]:
+        edit(service, path, plain, stated)
+    await service.command(f"workflow register {file}")
+
+
+async def test_other_decimals_in_the_project_file_are_refused_for_a_feed_without_a_policy(service):
+    code = UNGUARDED.format('immediate(timeout="1m"').replace("-> Decimal", "-> int")
+    (service.folder / "plain.py").write_text(code.replace("decimals=8", "deliver_to=None"))
+    entry = f"[PriceFeed, $deliveries, $creator, {NAME}, 8, ETH]"
+    (service.folder / "hourglass.yaml").write_text(f"contracts:\n  Feed: {entry}\n")
+    feed = (await deploy(service)).address
+    edit(service, "plain.py", "deliver_to=None", f"deliver_to='{feed}'")
+    await service.command("workflow register plain.py")
+    edit(service, "hourglass.yaml", "8, ETH", "6, ETH")
+    with pytest.raises(ConfigError, match=r"has 8 decimals, and hourglass\.yaml gives Feed 6"):
+        await service.command("workflow register plain.py")

@@ -18,8 +18,9 @@ from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
 from hourglass.operations.feeds.site import open_site
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.meanings import describe_rename, has_meaning, objection_to_meanings
+from hourglass.operations.project.stated_decimals import LiteralDecimals, read_literal_decimals
 from hourglass.operations.running_executions import versions_newest_first
-from hourglass.project.contract_addresses import read_addresses
+from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import Consumer, PhaseDefinition, WorkflowDefinition
@@ -77,12 +78,14 @@ async def check_known_feeds(
         is_needed = planned or reaches_former or connected - former or any(at == chain_id for at, _ in kept)
         if not is_needed or not (addresses := sorted(each for at, each in kept | former if at == chain_id)):
             continue
+        literals = read_literal_decimals(folder, chain_id, is_source=chain_id == source_id) if folder else {}
         try:
             async with open_site(payer, chain_id) as site:
                 chain, contract = site.target.chain, load_contract("GuardedStreamFeed")
                 used = {each for at, each in kept if at == chain_id}
                 used |= {await chain.view_or_none(contract, each, "policy") for each in used}
                 for address in addresses:
+                    literal = literals.get(address)
                     if feed := await _read_feed(chain, address, payer.address, definition):
                         place = chain_id, address
                         feed.is_connected, feed.is_listed = place in connected, place in listed
@@ -90,9 +93,10 @@ async def check_known_feeds(
                         await _check_name(
                             payer, chain, feed, definition, earlier if place in former else definition
                         )
+                        _check_literal(feed.label, feed.decimals, definition.phases[feed.index], literal)
                         feeds.append(feed)
                     else:
-                        await _check_unguarded(chain, address, payer.address, definition, slots)
+                        await _check_unguarded(chain, address, payer.address, definition, slots, literal)
         except ChainError as error:
             if chain_id == source_id:
                 raise
@@ -146,6 +150,21 @@ async def _read_feed(
     return KnownFeed(f"{address} on chain {chain.chain_id}", index, payload_hash, decimals, policy, checks)
 
 
+def _check_literal(
+    label: str, decimals: int, phase: PhaseDefinition, literal: LiteralDecimals | None
+) -> None:
+    """Raise ConfigError if the project file's number, the only trace of an unstated scale, is not the feed's.
+
+    On a real network, `deploy contracts` keeps a feed whose arguments have changed.
+    """
+    if literal is not None and literal.decimals != decimals and decimals_of(phase) is None:
+        raise invalid_config_error(
+            f"The feed {label} has {decimals} decimals, and {PROJECT} gives {literal.name} {literal.decimals}. "
+            f"{phase.name!r} states none, so the feed could misread its values. Restore {decimals} there and in the "
+            "handler. To change the decimals, give the phase `decimals=`, a new policy and new feeds."
+        )
+
+
 def _is_plain_stream(phase: PhaseDefinition) -> bool:
     return phase.is_stream and stream_format_of(phase.metadata) is StreamFormat.PLAIN
 
@@ -156,11 +175,14 @@ async def _check_unguarded(
     creator: Address,
     definition: WorkflowDefinition,
     slots: Mapping[tuple[PhaseIndex, int], Consumer],
+    literal: LiteralDecimals | None,
 ) -> None:
     """Raise ConfigError if a feed without a policy would get values with other decimals. It follows every version."""
     stated = {
         index: n for index, phase in enumerate(definition.phases) if (n := decimals_of(phase)) is not None
     }
+    if literal is not None:
+        stated = dict.fromkeys(range(len(definition.phases)), literal.decimals) | stated
     read = partial(chain.view_or_none, load_contract("StreamFeed"), address)
     if not stated or (decimals := await read("decimals")) is None or set(stated.values()) == {decimals}:
         return
@@ -182,6 +204,7 @@ async def _check_unguarded(
                 "set `sign_definition=True`, whose values this feed rejects, and deploy a feed with --policy"
             )
         if is_read:
+            _check_literal(f"{address} on chain {chain.chain_id}", decimals, phase, literal)
             raise invalid_config_error(
                 f"The feed {address} on chain {chain.chain_id} has {decimals} decimals, and {phase.name!r} states "
                 f"{stated[index]}. The feed has no policy, so it would misread the values. Write "

@@ -1,14 +1,18 @@
-"""Resolves the constructor argument `decimals(workflow.py:price)` of `hourglass.yaml`."""
+"""Reads a feed's decimals from its constructor's arguments in `hourglass.yaml`: a number, or a phase's."""
 
 import re
+from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from hourglass.errors import HourglassError
-from hourglass.operations.project.settings import resolve_spec
-from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, unrecorded_lookups
+from hourglass.errors import ConfigError, HourglassError
+from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.settings import load_project, resolve_spec
+from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, read_addresses, unrecorded_lookups
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
 
 REFERENCE = re.compile(r"decimals\((.+):([^:]+)\)")
 
@@ -31,3 +35,32 @@ def read_stated_decimals(folder: Path, text: str) -> int | None:
             f"{', '.join(stated) or 'there is none'}."
         )
     return stated[name]
+
+
+class LiteralDecimals(NamedTuple):
+    """The number that the project file passes to the constructor of the contract `name`."""
+
+    name: str
+    decimals: int
+
+
+def read_literal_decimals(folder: Path, chain_id: int, *, is_source: bool) -> dict[Address, LiteralDecimals]:
+    """Return the decimals that the project file now gives its deployed contracts, which may have others.
+
+    A contract that was never compiled here is skipped, and so is an unusable project file.
+    """
+    try:
+        project = load_project(folder)
+    except ConfigError:
+        return {}
+    contracts, found = project.contracts if is_source else project.destination_contracts, {}
+    for name, address in read_addresses(folder, chain_id).items():
+        if name not in contracts:
+            continue
+        contract, *arguments = contracts[name]
+        with suppress(ConfigError):
+            parameters = compiled_contract(folder, str(contract)).contract.constructor_names
+            for parameter, argument in zip(parameters, arguments, strict=False):
+                if parameter.strip("_") == "decimals" and str(argument).isdecimal():
+                    found[address] = LiteralDecimals(name, int(argument))
+    return found
