@@ -191,7 +191,9 @@ class EvmChain:
 
     def isolated(self) -> "EvmChain":
         """Return a client for calling an untrusted contract. Its requests do not change the endpoints' health."""
-        return replace(self, rpc=isolated(self.rpc))
+        client = replace(self, rpc=isolated(self.rpc))
+        client.max_lag = self.max_lag
+        return client
 
     async def require_related_contract(self, name: str, address: str) -> Address:
         """Validate and return the address of a companion contract, such as `Deliveries` or `Schedules`.

@@ -1,6 +1,7 @@
 """Forgers cannot keep a pull-only feed's value from the audit, and a third party's contract raises no alert."""
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, patch
@@ -19,13 +20,15 @@ from integration.cli.test_feed_audit import (
 from structlog.testing import capture_logs
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints import lag
+from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.audit import feed_logs, job
 from hourglass.extensions.delivery.audit.genuine_feeds import RuntimeTemplate
 from hourglass.extensions.delivery.audit.proofs import MAX_CERTIFICATES
 from hourglass.extensions.delivery.audit.tick_record import RETENTION_S, TickRecord
-from hourglass.extensions.delivery.contracts.feed_events import EVENTS
+from hourglass.extensions.delivery.contracts.feed_events import EVENTS, FeedValue
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BasisPoints
@@ -104,6 +107,7 @@ async def test_a_hidden_certificate_in_a_genuine_feed_raises_the_alert(drill: Dr
         await drill.launch.pass_time(RETENTION_S)
         with patch.object(drill.chain, "clock", lambda: oracle.run.due_time(14) + RETENTION_S):
             await oracle.audit.poll()
+            await oracle.audit.poll()
             with patch.object(job, "MAX_SEARCHES", 1):
                 assert await alerts_of(oracle) == [("warning", delayed)]
 
@@ -116,6 +120,41 @@ async def test_a_relayed_key_on_a_destination_chain_raises_the_alert_without_tra
         forged = await oracle.update(oracle.prove(11, 5_400), is_hidden=True)
         with without_traces(oracle):
             assert await alerts_of(oracle) == [("critical", forged)]
+
+
+async def test_a_forgery_during_an_endpoints_outage_raises_the_alert_afterwards(drill: Drill) -> None:
+    (config,) = load_network(drill.launch.file.with_name("network.yaml")).chains
+    async with open_remote_deliveries(config.to_chain_config()) as remote:
+        oracle = await Oracle.launch(drill, remote.chain, keyed)
+        source_audit = replace(oracle.audit, logs=feed_logs.FeedLogs(drill.chain, drill.chain.state_machine))
+        await oracle.audit.poll()
+        await oracle.update(oracle.prove(10, PRICE))
+        forged = await oracle.update(oracle.prove(11, 5_400))
+        await oracle.update(oracle.prove(12, PRICE))
+        await drill.launch.pass_time(2 * RETENTION_S)
+        for anvil in drill.launch.rehearsal.chains:
+            await anvil.mine()
+        now = (await drill.chain.head()).timestamp
+        assert (await remote.chain.head()).timestamp > oracle.run.due_time(12) + RETENTION_S
+        with patch.object(drill.chain, "clock", lambda: now):
+            for _ in range(2):
+                await source_audit.poll()
+            assert await alerts_of(oracle) == [("critical", forged)]
+        assert not oracle.audit.witness.record.is_recent(FeedValue(PRICE, oracle.run.due_time(12)))
+
+
+async def test_a_stalled_endpoint_is_a_gap_in_the_audit(drill: Drill) -> None:
+    oracle = await Oracle.launch(drill, drill.chain, single)
+    oracle.chain.max_lag = LagLimit(1, 600)
+    chain = oracle.audit.logs.chain = oracle.chain.isolated()
+    mined_at = (await chain.head()).timestamp
+    with patch.object(lag, "is_development_node", AsyncMock(return_value=False)):
+        with patch.object(chain, "clock", lambda: mined_at + 86_400), pytest.raises(ChainError):
+            await oracle.audit.poll()
+        assert oracle.audit.gaps()["endpoint"]
+        with patch.object(chain, "clock", lambda: mined_at + 590):
+            await oracle.audit.poll()
+        assert not oracle.audit.gaps()["endpoint"]
 
 
 async def test_a_third_partys_copy_of_a_feed_raises_no_alert(drill: Drill) -> None:

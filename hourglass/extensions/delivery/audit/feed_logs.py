@@ -52,6 +52,8 @@ class FeedLogs:
     """True if the last poll reached one of its limits."""
     skipped: set[Address] = field(default_factory=set)
     """The contracts that the last poll could not identify within its limits, and whose events no poll reads again."""
+    read_until: int | None = None
+    """The timestamp of the latest head that the cursor has reached, or else of the first poll's head."""
     _starts: deque[int] = field(default_factory=partial(deque, maxlen=READS_PER_BLOCK))
     _feeds: BoundedCache[Address, FeedIdentity] = field(default_factory=lambda: BoundedCache(MAX_EMITTERS))
     _others: BoundedCache[Address, None] = field(default_factory=lambda: BoundedCache(MAX_EMITTERS))
@@ -66,6 +68,7 @@ class FeedLogs:
     def reset(self) -> None:
         """Make the next poll start near the head."""
         self._starts.clear()
+        self.read_until = None
 
     async def poll(self, head: Block, named: Collection[Address]) -> list[tuple[FeedIdentity, ChainLog]]:
         """Return the new events, and the recent ones. After a ChainError, the next poll covers the same blocks."""
@@ -88,6 +91,8 @@ class FeedLogs:
             sorted({each.emitter for each in logs}, key=lambda emitter: emitter not in named)
         )
         self._starts.append(last + 1)
+        if last == head.number or self.read_until is None:
+            self.read_until = head.timestamp
         passed = {each.emitter for each in logs if each.block < self._starts[0]}
         self.skipped = {each for each in passed if each not in self._feeds and each not in self._others}
         return [(identity, each) for each in logs if (identity := self._feeds.get(each.emitter))]

@@ -50,7 +50,7 @@ class _Suspect:
     identity: FeedIdentity
     block: BlockNumber
     values: dict[FeedValue, bool] = field(default_factory=dict)
-    """For each value, whether it was recent when its event was read. Decoys in the queue cannot change that."""
+    """For each value, whether it was recent when its event was emitted. Decoys in the queue cannot change that."""
     due_poll: int = 0
     tries: int = 0
 
@@ -115,22 +115,31 @@ class FeedAuditWork(Work[Any]):
             self.logs.reset()
             self._suspects, self.has_failed = {}, False
             return
+        chain = self.logs.chain
         try:
-            head, named = await self.logs.chain.head(), self.named_feeds()
+            head, named = await chain.head(), self.named_feeds()
+            # Ages count from the previous read. After an outage, every value would look too old at the head.
+            since = min(head.timestamp, self.logs.read_until or head.timestamp)
             events = await self.logs.poll(head, named)
             self._polls += 1
-            self._collect(events, head, named)
+            self._collect(events, head, since, named)
             self.witness.add_silent_attempts()
             await self._judge_due(named)
+            # One endpoint's false timestamp must not erase the record that all chains share.
+            self.witness.prune(chain.chain_id, min(since, int(self.source_chain.clock())))
+            # A stalled endpoint returns no events, like a chain without updates.
+            await chain.check_lag(head, chain.clock())
         except Exception:
             self.has_failed = True
             raise
         self.has_failed = False
-        # One endpoint's false timestamp must not erase the record that all chains share.
-        self.witness.record.prune(min(head.timestamp, int(self.source_chain.clock())))
 
     def _collect(
-        self, events: Iterable[tuple[FeedIdentity, ChainLog]], head: Block, named: Collection[Address]
+        self,
+        events: Iterable[tuple[FeedIdentity, ChainLog]],
+        head: Block,
+        since: int,
+        named: Collection[Address],
     ) -> None:
         record, waiting = self.witness.record, Counter[Address]()
         for (feed, _), each in self._suspects.items():
@@ -151,7 +160,7 @@ class FeedAuditWork(Work[Any]):
                 continue
             lead_s = min(max(value.time - head.timestamp, 0), MAX_CLOCK_LEAD_S)
             suspect.due_poll = max(suspect.due_poll, self._polls + 1 + ceil(lead_s / POLL_INTERVAL_S))
-            suspect.values[value], self._suspects[place] = value.time >= head.timestamp - RETENTION_S, suspect
+            suspect.values[value], self._suspects[place] = value.time >= since - RETENTION_S, suspect
             waiting[feed], total = waiting[feed] + 1, total + 1
         for feed in dropped:
             self._dropped_until = self.now + ALERT_S[Verdict.UNVERIFIED]

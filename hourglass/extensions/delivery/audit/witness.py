@@ -11,7 +11,7 @@ from hourglass.certificate.submitted_ticks import FeedSource
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.audit.tick_record import MAX_STREAMS, Run, TickRecord
-from hourglass.workflow.identifiers import Tick
+from hourglass.workflow.identifiers import ChainId, Tick
 from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.series import decode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
@@ -24,6 +24,7 @@ class Witness:
     def __init__(self, streams: Streams, attempts: Callable[[], Iterable[AttemptContext]]) -> None:
         self.record, self._attempts = TickRecord(), attempts
         self._runs = BoundedCache[tuple[ObservationSlot, int], Run | None](MAX_STREAMS)
+        self._audited_until: dict[ChainId, int] = {}
         streams.observed.connect(self._on_observed)
         streams.attested.connect(self._on_attested)
         streams.revealed.connect(self._on_revealed)
@@ -33,6 +34,11 @@ class Witness:
         for terms in self._attempts():
             if terms.phase.is_stream and (run := self._run_of(terms)):
                 self.record.add_run(run)
+
+    def prune(self, chain_id: ChainId, audited_until: int) -> None:
+        """Forget the ticks that no chain's audit needs any more, so that an outage on one chain loses no verdict."""
+        self._audited_until[chain_id] = audited_until
+        self.record.prune(min(self._audited_until.values()))
 
     def _on_observed(self, terms: AttemptContext, tick: Tick) -> None:
         if run := self._run_of(terms):
