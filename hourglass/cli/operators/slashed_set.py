@@ -9,7 +9,7 @@ from hourglass.avs.exposure import Exposure, list_exposures
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.networks import stake_settings
 from hourglass.avs.payouts import Payout, read_payouts
-from hourglass.avs.slash_record import first_recent_block
+from hourglass.avs.slash_record import SlashRecord, first_recent_block, read_slash_record
 from hourglass.avs.slasher import Slash, SlashingScope
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
@@ -49,7 +49,7 @@ class SlashedSet:
     key: OperatorSetId
     exposures: list[Exposure]
     unreadable: set[tuple[Address, str]] = field(default_factory=set)
-    """What could not be read: a slasher, with "powers" or "slashes"."""
+    """What could not be read: a slasher with "powers" or "slashes", or the AllocationManager with "events"."""
 
     @property
     def exposure(self) -> Exposure:
@@ -131,6 +131,19 @@ class SlashedSet:
     async def payouts(self) -> list[Payout]:
         """Return the executed slashes whose stake EigenLayer still holds."""
         return await read_payouts(self.chain, self.exposure.slasher.scope.manager, self.key)
+
+    async def record(self) -> SlashRecord:
+        """Return the recent executed slashes and changes of slasher, or none if the search fails.
+
+        The search returns the logs of every AVS, so any of them can exceed an endpoint's limit on one block's logs.
+        """
+        scope = self.exposure.slasher.scope
+        try:
+            return await read_slash_record(scope, self.key)
+        except ChainError as error:
+            self.unreadable.add((scope.manager, "events"))
+            print_note(redact(f"! Executed slashes and past changes of slasher cannot be read: {error}"))
+            return SlashRecord(await first_recent_block(scope), [], [])
 
     async def read(self) -> tuple[list[Slash], int]:
         """Return the set's slashes, and the chain's time.

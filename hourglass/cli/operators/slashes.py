@@ -6,7 +6,7 @@ import typer
 
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.payouts import Payout
-from hourglass.avs.slash_record import SlashRecord, read_slash_record
+from hourglass.avs.slash_record import SlashRecord
 from hourglass.chain.calls import CallContract
 from hourglass.chain.slashing import ExecutedSlash, Stage, read_leave_deadline
 from hourglass.cli.common.arguments import parse_operator_set
@@ -69,7 +69,7 @@ async def slashes(
     }
     rows = [slash_fields(slash, now) for slash in found]
     payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
-    record = await read_slash_record(slashed.exposure.slasher.scope, slashed.key)
+    record = await slashed.record()
     executed, changes = list(map(_executed_fields, record.slashes)), await _change_rows(slashed, record)
     if not (executed or changes or payouts or slashed.unreadable):
         slashed.require_terms()

@@ -30,6 +30,7 @@ from hourglass.chain.block_time import BlockSpan
 from hourglass.chain.codec import load_contract
 from hourglass.chain.event_reader import EventReader
 from hourglass.chain.port import ChainLog
+from hourglass.chain.slashing import OPERATOR_SLASHED
 from hourglass.cli.app import app
 from hourglass.errors import ChainError
 from hourglass.monitoring.metrics import Metric
@@ -298,6 +299,25 @@ async def test_a_change_of_terms_hides_no_accusation_and_blocks_no_veto(drill: D
     ):
         assert await veto(await accuse(drill, "operator-4", 3)) == ["vetoed"]
         await drill.evidence(*listing, "--check", "--ignore", str(pending), code=1)
+
+
+async def test_unreadable_events_of_other_avss_hide_no_accusation_and_block_no_veto(
+    drill: Drill, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listing, logs_matching = ("slashes", str(drill.key)), EventReader.logs_matching
+
+    async def refuse_flood(reader: EventReader, emitter: Address, topics: Any, *blocks: Any) -> Any:
+        if topics == (OPERATOR_SLASHED,):
+            raise ChainError(Reason.ENDPOINT_REFUSED, "The response is too large.")
+        return await logs_matching(reader, emitter, topics, *blocks)
+
+    slash = await accuse(drill, "operator-2", 1)
+    monkeypatch.setattr(EventReader, "logs_matching", refuse_flood)
+    answer = await drill.evidence(*listing, "--check", code=5)
+    assert [(row["id"], row["state"]) for row in answer["slashes"]] == [(slash, "pending")]
+    answer = await drill.evidence(*listing, "--veto", slash, "-y", key="guardian")
+    assert [row["state"] for row in answer["slashes"]] == ["vetoed"]
+    await drill.evidence(*listing, "--check", code=1)
 
 
 async def test_the_alerts_command_needs_no_older_logs_than_the_agent(
