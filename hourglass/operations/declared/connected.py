@@ -30,6 +30,7 @@ from hourglass.operations.feeds.known_feeds import KnownFeed, check_known_feeds
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.settings import ProjectConfig, find_project, load_project
+from hourglass.operations.project.stated_decimals import LiteralDecimals
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
@@ -101,10 +102,18 @@ async def find_workflow_feeds(
 
 
 async def check_meanings(
-    payer: Payer, folder: Path | None, definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]
+    payer: Payer,
+    folder: Path | None,
+    definition: WorkflowDefinition,
+    feeds: Sequence[DeclaredFeed],
+    *,
+    compares_terms: bool = True,
 ) -> list[str]:
-    """Run `check_known_feeds` with the declared feeds, including those that do not exist yet."""
-    planned = []
+    """Run `check_known_feeds` with the declared feeds, including those that do not exist yet.
+
+    `compares_terms` is False if the caller does not compare the existing feeds with their declarations itself.
+    """
+    planned, declared = [], {}
     for feed in (feed for feed in feeds if feed.workflow == definition.name):
         with naming_settings(f"feeds.{feed.name}"):
             decimals = choose_decimals(feed.config.decimals, definition.phases[feed.phase])
@@ -112,7 +121,9 @@ async def check_meanings(
             planned.append(
                 KnownFeed(feed.name, feed.phase, keccak(decode_payload(feed.config.payload)), decimals)
             )
-    return await check_known_feeds(payer, folder, with_feeds(definition, feeds), planned)
+        elif not compares_terms:
+            declared[feed.chain_id, feed.address] = LiteralDecimals(feed.name, decimals)
+    return await check_known_feeds(payer, folder, with_feeds(definition, feeds), planned, declared=declared)
 
 
 def describe_unreadable_chains(payer: Payer, feeds: Sequence[DeclaredFeed]) -> list[str]:
@@ -149,7 +160,7 @@ async def keep_declared_feeds(
             payer.progress.note(text)
         return definition
     feeds = await find_workflow_feeds(payer, project, workflow, definition)
-    warnings = await check_meanings(payer, folder, definition, feeds)
+    warnings = await check_meanings(payer, folder, definition, feeds, compares_terms=False)
     warnings += _check_following(feeds, replace(latest, definition=definition))
     for text in (*warnings, *describe_unreadable_chains(payer, feeds)):
         payer.progress.note(text)

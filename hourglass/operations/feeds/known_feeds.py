@@ -54,11 +54,12 @@ async def check_known_feeds(
     definition: WorkflowDefinition,
     planned: Sequence[KnownFeed] = (),
     earlier: WorkflowDefinition | None = None,
+    declared: Mapping[Location, LiteralDecimals] | None = None,
 ) -> list[str]:
     """Raise ConfigError if a feed would misread a definition's values, or a needed one would reject them.
 
     Returns the warnings. `earlier` is a definition with its consumers, and defaults to the latest version that has
-    any. Raises ChainError.
+    any. `declared` has the decimals that `feeds` in the project file gives existing feeds. Raises ChainError.
     """
     source_id = payer.chain.chain_id
     chain_ids = [source_id, *(other.chain_id for other in payer.network.chains)]
@@ -85,7 +86,7 @@ async def check_known_feeds(
                 used = {each for at, each in kept if at == chain_id}
                 used |= {await chain.view_or_none(contract, each, "policy") for each in used}
                 for address in addresses:
-                    literal = literals.get(address)
+                    literal = (declared or {}).get((chain_id, address), literals.get(address))
                     if feed := await _read_feed(chain, address, payer.address, definition):
                         place = chain_id, address
                         feed.is_connected, feed.is_listed = place in connected, place in listed

@@ -906,6 +906,16 @@ async def test_the_feeds_of_a_phase_without_decimals_must_agree(author: Author) 
     assert tuple(feeds_of(await author.publish(), "Other")) == (31_337,)
 
 
+async def test_a_registration_refuses_other_decimals_for_a_declared_feed_that_stays(author: Author) -> None:
+    del author.project["funding"]
+    await author.publish(3_000 * 10**2)
+    author.project["feeds"]["Price"]["decimals"] = 8
+    author.write(3_000 * 10**8)
+    with pytest.raises(ConfigError, match=r"has 2 decimals, and hourglass\.yaml gives Price 8"):
+        await author.user.ask(*REGISTER, "w.py:ticker")
+    assert author.sent == []
+
+
 async def test_a_phase_keeps_its_decimals_after_its_feed_was_removed(author: Author) -> None:
     del author.project["funding"]
     author.source = with_decimals(2)
