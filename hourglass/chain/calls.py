@@ -47,7 +47,7 @@ class BaseCall:
     """True if someone loses money unless the call is mined in time. It has the same budget as a certificate."""
     is_urgent: ClassVar[bool] = False
     """True if the call must land during a gas spike, and is reimbursed at any gas price. It may exceed the default fee
-    cap, but not one that the operator has set.
+    cap, but not one that the operator has set. It offers the market's tip, even if only a part of that is reimbursed.
     """
     is_credited: ClassVar[bool] = False
     """True if the fee vault credits the sender with an amount that depends on the gas price.

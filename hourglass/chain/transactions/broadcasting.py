@@ -69,7 +69,8 @@ class Broadcaster:
         self, call: Call, gas: int, quote: FeeQuote, cause: TransactionCause
     ) -> TrackedNonce:
         """Send a call with the next nonce. Raises ChainError if it exceeds a spending limit or is rejected."""
-        if call.is_reimbursable:
+        # In a spike, an urgent call starts at the fee cap, so no replacement could raise a tip that is too low.
+        if call.is_reimbursable and not call.is_urgent:
             quote = cap_tip_to_refund(quote)
         max_fee = self.spending.fee_cap_wei(call.is_urgent)
         for _ in range(MAX_SKIPPED_NONCES):
@@ -122,10 +123,8 @@ class Broadcaster:
             log.info("a transaction was dropped and is sent again", nonce=tracked.nonce)
             await self._send(tracked, call, last.plan)
             return
-        is_urgent = any(
-            later.call is not None and later.call.is_urgent and later.nonce >= tracked.nonce
-            for later in self.nonces.open.values()
-        )
+        urgent_nonce = self.nonces.urgent_nonce(loop_time())
+        is_urgent = tracked.nonce <= urgent_nonce
         previous_plan, max_fee = tracked.last_plan, self.spending.fee_cap_wei(is_urgent)
         raise_fees = outbid_fees if tracked.is_outbid else bump_fees
         fee_plan = (
@@ -144,7 +143,7 @@ class Broadcaster:
             await self._replace(tracked, call, fee_plan, quote, is_urgent)
         except ChainError as error:
             is_priced_out = last is not None and last.plan.max_fee_per_gas_wei < quote.base_fee_wei
-            is_blocking = any(
+            is_blocking = tracked.nonce < urgent_nonce or any(
                 later.waiters and later.nonce > tracked.nonce for later in self.nonces.open.values()
             )
             if (

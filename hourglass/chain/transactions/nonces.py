@@ -151,6 +151,8 @@ class NonceTracker:
     """
     next_poll_at: float = field(default=0.0, init=False)
     """The time of the next nonce check."""
+    urgent_until: float = field(default=float("-inf"), init=False)
+    """The time until which an urgent call counts as waiting, after pending transactions kept it from being sent."""
     open: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
     mined: int = field(default=0, init=False)
     """The lowest unmined nonce, as last reported by the chain."""
@@ -224,6 +226,13 @@ class NonceTracker:
     def next_nonce(self) -> int:
         """The next unused nonce."""
         return max(self.pending, self.open_nonce_limit)
+
+    def urgent_nonce(self, now: float) -> int:
+        """Return the highest nonce that an urgent call has or waits for, or -1 if there is no such call."""
+        if now < self.urgent_until:
+            return self.next_nonce
+        urgent = (entry.nonce for entry in self.open.values() if entry.call and entry.call.is_urgent)
+        return max(urgent, default=-1)
 
     def allocate_nonce(self, call: Call, cause: TransactionCause, now: float) -> TrackedNonce:
         """Allocate the next nonce to a new call."""
@@ -335,9 +344,9 @@ class NonceTracker:
         """
         self._track_unmined(awaited_below, now)
         awaited = max((entry.nonce + 1 for entry in self.open.values() if entry.waiters), default=0)
-        awaited = max(awaited, awaited_below)
+        awaited, urgent = max(awaited, awaited_below), self.urgent_nonce(now)
         found = (
-            (self.open[nonce], self._required_action(self.open[nonce], now, awaited))
+            (self.open[nonce], self._required_action(self.open[nonce], now, awaited, urgent))
             for nonce in sorted(self.open)
         )
         return [(tracked, action) for tracked, action in found if action is not None]
@@ -355,7 +364,9 @@ class NonceTracker:
             if nonce not in self.open:
                 self.open[nonce] = TrackedNonce(nonce, None, now)
 
-    def _required_action(self, tracked: TrackedNonce, now: float, awaited: int) -> NonceAction | None:
+    def _required_action(
+        self, tracked: TrackedNonce, now: float, awaited: int, urgent: int
+    ) -> NonceAction | None:
         if tracked.nonce < self.mined:
             if tracked.used_since is None:
                 tracked.used_since = now
@@ -370,7 +381,9 @@ class NonceTracker:
             return NonceAction.MISSING
         sent = tracked.transactions
         is_abandoned = tracked.call is None and bool(sent) and sent[-1].call is not None
-        if tracked.nonce == self.mined and (is_abandoned or now - tracked.since >= self.fee_bump_after_s):
+        # Replacing only the next nonce clears one per block, and an urgent call's value expires within a few blocks.
+        is_blocking = tracked.nonce == self.mined or tracked.nonce < urgent
+        if is_blocking and (is_abandoned or now - tracked.since >= self.fee_bump_after_s):
             return NonceAction.STUCK
         return None
 

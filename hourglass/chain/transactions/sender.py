@@ -160,10 +160,12 @@ class TransactionSender:
             else:
                 async with self._lock:
                     (tracked,) = await self._send_batched([call], cause)
+            if call.is_urgent and (tracked is None or _lacks_funds(tracked)):
+                self.nonces.urgent_until = loop_time() + self.timeout_s
             if isinstance(tracked, ChainError):
-                if tracked.reason in SPENDING_LIMIT_REASONS:
-                    # Abandoned transactions reserve part of the budget until their nonces are consumed, so resolve
-                    # them.
+                if tracked.reason in SPENDING_LIMIT_REASONS or (call.is_urgent and _lacks_funds(tracked)):
+                    # Abandoned transactions reserve part of the budget and the balance until their nonces are
+                    # consumed, so resolve them.
                     await self._monitor.check_nonces(self.nonces.open_nonce_limit)
                 raise tracked
             if tracked is None:
@@ -333,6 +335,12 @@ class TransactionSender:
             return await self._broadcaster.estimate(call, after_pool)
         except RevertedError as refusal:
             return refusal
+
+
+def _lacks_funds(result: SendResult) -> bool:
+    """Return True for a rejection that pending transactions can cause, by tying up the balance or a budget."""
+    reasons = Reason.INSUFFICIENT_FUNDS, *SPENDING_LIMIT_REASONS
+    return isinstance(result, ChainError) and result.reason in reasons
 
 
 def _to_wei(ether: float | None) -> int | None:

@@ -1,6 +1,7 @@
 """An urgent call lands at a base fee of 500 gwei with the default settings, but keeps a fee cap that is set."""
 
 import asyncio
+from contextlib import suppress
 from itertools import count
 
 import pytest
@@ -14,6 +15,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import DAY_S, Budget
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate, UrgentFeedUpdate
+from hourglass.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.virtual_time import run_simulated
@@ -227,5 +229,83 @@ def test_an_unaffordable_transaction_that_blocks_nothing_is_replaced_after_a_top
         model.limit_wei = 10**19
         await mine_until_done(model, heavy)
         assert heavy.result().succeeded
+
+    run_simulated(main, 0)
+
+
+async def mine_slots_until_done(model: AccountModel, sending: asyncio.Task) -> None:
+    while not sending.done():
+        await asyncio.sleep(12)
+        model.mine()
+        await asyncio.wait([sending], timeout=2)
+
+
+def test_a_halt_behind_many_stuck_transactions_lands_before_its_value_expires() -> None:
+    model = AccountModel(600 * GWEI, 20 * GWEI)
+
+    async def main() -> None:
+        sender = sender_on(model)
+        sender.spending.budget = Budget()
+        stuck = [asyncio.create_task(sender.send(CallContract(TARGET, bytes([n])))) for n in range(20)]
+        await asyncio.sleep(5)
+        model.base_fee_wei = 500 * GWEI
+        async with asyncio.timeout(MAX_VALUE_AGE_S):
+            await mine_slots_until_done(model, sending := asyncio.create_task(sender.send(HALT)))
+        assert all(receipt.succeeded for receipt in await asyncio.gather(sending, *stuck))
+
+    run_simulated(main, 0)
+
+
+class SharedBalance(LimitedPool):
+    """A mempool that requires `limit_wei` to cover all pending transactions together, as geth does."""
+
+    async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
+        others = (sent.plan for nonce, sent in self.pool.items() if nonce != plan.nonce)
+        if sum(map(max_cost_wei, (plan, *others))) > self.limit_wei:
+            raise ChainError(self.reason)
+        return await super().send(call, plan, account)
+
+
+@pytest.mark.parametrize("is_budget", [False, True])
+@pytest.mark.parametrize("stuck_for_s", [5, 300])
+def test_a_halt_cancels_a_stuck_transaction_that_ties_up_its_funds(is_budget: bool, stuck_for_s: int) -> None:
+    """The stuck transaction ties up 0.46 of 0.5 ether, so the halt gets no nonce."""
+    model = (LimitedPool if is_budget else SharedBalance)(600 * GWEI, 115 * GWEI)
+
+    async def retry_halt(sender: TransactionSender) -> None:
+        while True:
+            with suppress(ChainError):
+                await sender.send(HALT)
+                return
+            await asyncio.sleep(5)
+
+    async def main() -> None:
+        sender = sender_on(model)
+        sender.spending.budget = Budget(model.limit_wei if is_budget else None)
+        heavy = asyncio.create_task(sender.send(HeavyCall(TARGET, b"heavy")))
+        await asyncio.sleep(1)
+        model.base_fee_wei = 500 * GWEI
+        await asyncio.sleep(stuck_for_s)
+        async with asyncio.timeout(90):
+            await mine_slots_until_done(model, asyncio.create_task(retry_halt(sender)))
+        assert model.succeeded()[HALT] == 1
+        assert heavy.exception()
+
+    run_simulated(main, 0)
+
+
+@pytest.mark.parametrize(("call", "tip_gwei"), [(HALT, 20), (ReimbursedFeedUpdate(TARGET, b"update"), 2)])
+def test_only_an_urgent_update_offers_more_tip_than_is_reimbursed(call: CallContract, tip_gwei: int) -> None:
+    """At the fee cap, no replacement could raise the tip, and all later transactions would wait too."""
+
+    class Congested(AccountModel):
+        async def fees(self) -> FeeQuote:
+            return FeeQuote(self.base_fee_wei, 20 * GWEI)
+
+    model = Congested(600 * GWEI, 400 * GWEI)
+
+    async def main() -> None:
+        await mine_until_done(model, sending := asyncio.create_task(sender_on(model).send(call)))
+        assert sending.result().cost_wei == GAS * (400 + tip_gwei) * GWEI
 
     run_simulated(main, 0)
