@@ -306,3 +306,40 @@ async def test_other_decimals_in_the_project_file_are_refused_for_a_feed_without
     edit(service, "hourglass.yaml", "8, ETH", "6, ETH")
     with pytest.raises(ConfigError, match=r"has 8 decimals, and hourglass\.yaml gives Feed 6"):
         await service.command("workflow register plain.py")
+
+
+@pytest.mark.parametrize(
+    ("kind", "phase"),
+    [
+        ("price-feed", 'immediate(timeout="1m"'),
+        ("stream-feed", 'continuous(timeout="1h", interval="6s", keep="latest", sign_definition=True'),
+    ],
+    ids=["price-feed", "stream-feed"],
+)
+async def test_a_new_feed_gets_a_warning_while_its_policy_trusts_a_version_without_decimals(
+    service, kind, phase
+):
+    """`deploy policy` trusts the latest version, so a new policy alone does not keep the old scale from a feed."""
+
+    async def deploy_policy() -> str:
+        return (await service.command(f"deploy policy {NAME} --owner 0x{'12' * 20} --delay 1s"))["policy"]
+
+    async def is_warned(policy: str) -> bool:
+        network = service.folder.with_name("network.yaml")
+        words = "deploy", kind, NAME, "--policy", policy, "--decimals", "8", "--network", str(network)
+        ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+        assert ran.exit_code == 0, ran.output
+        return "trusts version 1, which states no decimals" in " ".join(ran.output.split())
+
+    code, file = UNGUARDED.format(phase), service.folder / "plain.py"
+    file.write_text(code.replace("-> Decimal", "-> int").replace(", decimals=8", ""))
+    await service.command("workflow register plain.py")
+    early = await deploy_policy()
+    assert await is_warned(early)
+
+    file.write_text(code)
+    await service.command("workflow register plain.py")
+    await service.command(f"policy propose {early} {NAME}")
+    await service.world.advance(2)
+    assert await is_warned(early), "version 1 is trusted during the overlap"
+    assert not await is_warned(await deploy_policy())

@@ -102,17 +102,9 @@ async def find_workflow_feeds(
 
 
 async def check_meanings(
-    payer: Payer,
-    folder: Path | None,
-    definition: WorkflowDefinition,
-    feeds: Sequence[DeclaredFeed],
-    *,
-    compares_terms: bool = True,
+    payer: Payer, folder: Path | None, definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]
 ) -> list[str]:
-    """Run `check_known_feeds` with the declared feeds, including those that do not exist yet.
-
-    `compares_terms` is False if the caller does not compare the existing feeds with their declarations itself.
-    """
+    """Run `check_known_feeds` with the declared feeds, including those that do not exist yet."""
     planned, declared = [], {}
     for feed in (feed for feed in feeds if feed.workflow == definition.name):
         with naming_settings(f"feeds.{feed.name}"):
@@ -121,7 +113,7 @@ async def check_meanings(
             planned.append(
                 KnownFeed(feed.name, feed.phase, keccak(decode_payload(feed.config.payload)), decimals)
             )
-        elif not compares_terms:
+        else:
             declared[feed.chain_id, feed.address] = LiteralDecimals(feed.name, decimals)
     return await check_known_feeds(payer, folder, with_feeds(definition, feeds), planned, declared=declared)
 
@@ -160,7 +152,7 @@ async def keep_declared_feeds(
             payer.progress.note(text)
         return definition
     feeds = await find_workflow_feeds(payer, project, workflow, definition)
-    warnings = await check_meanings(payer, folder, definition, feeds, compares_terms=False)
+    warnings = await check_meanings(payer, folder, definition, feeds)
     warnings += _check_following(feeds, replace(latest, definition=definition))
     for text in (*warnings, *describe_unreadable_chains(payer, feeds)):
         payer.progress.note(text)

@@ -4,7 +4,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.feeds.site import Site
-from hourglass.operations.policies.meanings import objection_to_meanings
+from hourglass.operations.policies.meanings import TO_RESCALE, objection_to_meanings
+from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
@@ -35,16 +36,19 @@ def choose_decimals(given: int | None, phase: PhaseDefinition) -> int:
 
 
 async def check_meaning(site: Site, policy: TrustPolicy, version: RegisteredWorkflow, index: int) -> None:
-    """Raise ConfigError if a new feed with this policy would reject the version's values. Raises ChainError."""
-    if not await policy.records_meanings():
+    """Raise ConfigError if a new feed would reject the version's values, and warn if it could misread any."""
+    source, creator, definition = site.source.chain, version.creator, version.definition
+    cause = "" if await policy.records_meanings() else "is from an earlier release"
+    if not cause and (text := await objection_to_meanings(source, [creator], policy, definition, [index])):
+        raise invalid_config_error(f"The feed would reject version {version.version}: {text}.")
+    async for each in versions_newest_first(source, creator, definition.name):
+        is_unstated = None in map(decimals_of, each.definition.phases[index : index + 1])
+        if not cause and is_unstated and await policy.read_one("isTrusted", each.definition_hash):
+            cause = f"trusts version {each.version}, which states no decimals"
+    if cause:
         site.target.progress.note(
-            f"! Policy {policy} is from an earlier release, so its feeds cannot check a value's phase name and "
-            "decimals. Only a feed with a new policy can."
+            f"! Policy {policy} {cause}, so the feed would misread values of another scale. {TO_RESCALE}"
         )
-    elif objection := await objection_to_meanings(
-        site.source.chain, [version.creator], policy, version.definition, [index]
-    ):
-        raise invalid_config_error(f"The feed would reject version {version.version}: {objection}.")
 
 
 async def find_unchecking_policy(chain: EvmChain, feed: Address) -> Address | None:

@@ -17,7 +17,12 @@ from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
 from hourglass.operations.feeds.site import open_site
 from hourglass.operations.payer import Payer
-from hourglass.operations.policies.meanings import describe_rename, has_meaning, objection_to_meanings
+from hourglass.operations.policies.meanings import (
+    TO_RESCALE,
+    describe_rename,
+    has_meaning,
+    objection_to_meanings,
+)
 from hourglass.operations.project.stated_decimals import LiteralDecimals, read_literal_decimals
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.project.contract_addresses import PROJECT, read_addresses
@@ -129,26 +134,23 @@ async def _read_feed(
     chain: EvmChain, address: Address, creator: Address, definition: WorkflowDefinition
 ) -> KnownFeed | None:
     """Return a guarded feed for one of the definition's phase numbers, or None. A token has `decimals()` too."""
-    contract, values = load_contract("GuardedStreamFeed"), []
-    for view in (
-        "changePeriod",
-        "workflowCreator",
-        "workflowNameHash",
-        "phaseIndex",
-        "payloadHash",
-        "decimals",
-        "policy",
-    ):
-        values.append(await chain.view_or_none(contract, address, view))
-        if values[-1] is None:
-            return None
-    _, feed_creator, name_hash, index, payload_hash, decimals, policy = values
-    if (feed_creator, name_hash) != (creator, keccak(definition.name.encode())) or index >= len(
-        definition.phases
-    ):
+    read = partial(chain.view_or_none, load_contract("GuardedStreamFeed"), address)
+    if await read("changePeriod") is None or not await _is_consumer_of(chain, address, creator, definition):
         return None
-    checks = bool(await chain.view_or_none(contract, address, "checksMeaning"))
+    values = [await read(view) for view in ("phaseIndex", "payloadHash", "decimals", "policy")]
+    if None in values or values[0] >= len(definition.phases):
+        return None
+    index, payload_hash, decimals, policy = values
+    checks = bool(await read("checksMeaning"))
     return KnownFeed(f"{address} on chain {chain.chain_id}", index, payload_hash, decimals, policy, checks)
+
+
+async def _is_consumer_of(
+    chain: EvmChain, address: Address, creator: Address, definition: WorkflowDefinition
+) -> bool:
+    read = partial(chain.view_or_none, load_contract("StreamFeed"), address)
+    identity = await read("workflowCreator"), await read("workflowNameHash")
+    return identity == (creator, keccak(definition.name.encode()))
 
 
 def _check_literal(
@@ -162,7 +164,7 @@ def _check_literal(
         raise invalid_config_error(
             f"The feed {label} has {decimals} decimals, and {PROJECT} gives {literal.name} {literal.decimals}. "
             f"{phase.name!r} states none, so the feed could misread its values. Restore {decimals} there and in the "
-            "handler. To change the decimals, give the phase `decimals=`, a new policy and new feeds."
+            f"handler. {TO_RESCALE}"
         )
 
 
@@ -188,10 +190,7 @@ async def _check_unguarded(
     if not stated or (decimals := await read("decimals")) is None or set(stated.values()) == {decimals}:
         return
     # A token has `decimals()` too, but no `description()`.
-    if (await read("workflowCreator"), await read("workflowNameHash")) != (
-        creator,
-        keccak(definition.name.encode()),
-    ) or await read("description") is None:
+    if await read("description") is None or not await _is_consumer_of(chain, address, creator, definition):
         return
     pinned = await read("phaseIndex")
     for index in (index for index in stated if stated[index] != decimals):
@@ -244,7 +243,7 @@ def _check_decimals(
                 raise invalid_config_error(
                     f"The feed {first.label} has {first.decimals} decimals, and the feed {second.label} has "
                     f"{second.decimals} decimals. {phase.name!r} states none, so one of them would misread its values. "
-                    "Restore the decimals. To change them, give the phase `decimals=`, a new policy and new feeds."
+                    f"Restore the decimals. {TO_RESCALE}"
                 )
         return
     is_adopted = before.name == phase.name and decimals_of(before) is None
@@ -253,7 +252,7 @@ def _check_decimals(
         if is_adopted or not feed.checks_meaning:
             raise invalid_config_error(
                 f"{conflict}. The feed, its policy or the previous version records no decimals, so values could be "
-                f"misread. Write `decimals={feed.decimals}`, or deploy a new policy and new feeds."
+                f"misread. Write `decimals={feed.decimals}`. {TO_RESCALE}"
             )
         if feed.is_connected or (feed.is_listed and all(each.decimals != stated for each in feeds)):
             raise invalid_config_error(

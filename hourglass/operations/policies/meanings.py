@@ -17,6 +17,8 @@ from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, W
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.series import stream_format_of
 
+TO_RESCALE = "To change them, use `decimals=`, new feeds, and a new policy that trusts no earlier version."
+
 
 def has_meaning(phase: PhaseDefinition) -> bool:
     """Return True if the phase states decimals, or if anyone can submit its values to a guarded feed."""
