@@ -20,10 +20,10 @@ from rich.markup import escape
 
 from hourglass.cli.common.screen import out, parse_markup
 from hourglass.cli.local.handler_output import read_new_log_records
-from hourglass.project.workflow_files import load_workflow
 
 if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork, LocalNode
+    from hourglass.workflow.authoring import Workflow
     from hourglass.workflow.identifiers import Address
 
 POLL_INTERVAL_S = 0.25
@@ -58,13 +58,15 @@ class ReloadWatcher:
     operator.
     """
 
-    async def watch(self) -> None:
-        """Follow the agents' logs and report reloads until cancelled."""
-        for spec in self.served:
-            workflow = load_workflow(spec)
+    def record_start(self, workflows: Mapping[str, "Workflow"]) -> None:
+        """Record the workflows with which the network started, by spec."""
+        for spec, workflow in workflows.items():
             self._names[spec], phases = workflow.name, workflow.compile().phases
             accounts = (None if phase.consumer is None else phase.consumer.account for phase in phases)
             self._consumers[spec] = [None if account is None else str(account) for account in accounts]
+
+    async def watch(self) -> None:
+        """Follow the agents' logs and report reloads until cancelled."""
         with ExitStack() as stack:
             logs = [(node, stack.enter_context(node.process.log.open("rb"))) for node in self.network.agents]
             for _, log in logs:

@@ -255,13 +255,16 @@ async def _run_dev_network(
                 }
                 # An event starts nothing before its schedule exists, so create the schedules before the ready line.
                 schedules, descriptions = await _create_schedules(network, served)
-                _print_network_summary(network, served, resolved_plan.sandbox is not None)
+                # After the ready line, the user may be saving a file, so read the workflows before it.
+                workflows = {spec: load_workflow(spec) for spec in served}
+                changes = ReloadWatcher(network, served, schedules, SCHEDULE_DEPOSIT_ETHER)
+                changes.record_start(workflows)
+                _print_network_summary(network, workflows, resolved_plan.sandbox is not None)
                 for description in descriptions:
                     out.print(f"\n{description}")
                 async with asyncio.TaskGroup() as group:
-                    group.create_task(_print_workflow_events(network, served, project))
+                    group.create_task(_print_workflow_events(network, workflows, project))
                     group.create_task(print_handler_output(logs, _print_handler_text))
-                    changes = ReloadWatcher(network, served, schedules, SCHEDULE_DEPOSIT_ETHER)
                     group.create_task(changes.watch())
                     if project is not None:
                         group.create_task(project.watch_contracts(network))
@@ -314,13 +317,13 @@ def _describe_timing(every: str) -> str:
 
 
 async def _print_workflow_events(
-    network: "LocalNetwork", served: tuple[str, ...], project: LocalProject | None
+    network: "LocalNetwork", workflows: Mapping[str, "Workflow"], project: LocalProject | None
 ) -> None:
     """Print deliveries and failures of executions while the network runs."""
     from hourglass.cli.local.event_messages import print_events
 
     contracts = {} if project is None else project.contracts(network)
-    names = [load_workflow(spec).name for spec in served]
+    names = [workflow.name for workflow in workflows.values()]
     await print_events(load_network(network.network_file), names, contracts, _print_with_time)
 
 
@@ -338,7 +341,9 @@ def _warn(message: str) -> None:
     err.print(message, style="yellow")
 
 
-def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...], is_confined: bool) -> None:
+def _print_network_summary(
+    network: "LocalNetwork", workflows: Mapping[str, "Workflow"], is_confined: bool
+) -> None:
     running = "[bold green]The local network is running.[/bold green]"
     out.print(parse_markup(f"{running} Press Ctrl-C to stop it and remove its files.\n"))
     out.print(f"  chain            {network.anvil.rpc_url} (id {network.anvil.chain_id})")
@@ -363,7 +368,6 @@ def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...], is_
     for node in network.agents:
         out.print(f"  {node.name:16} {node.account.address}")
     out.print("\nIn another terminal, from this folder:")
-    workflows = {spec: load_workflow(spec) for spec in served}
     manual_workflows = {
         spec: workflow.name for spec, workflow in workflows.items() if not workflow.runs_by_itself
     }

@@ -68,6 +68,14 @@ async def test_an_edit_is_told_once_and_when_every_running_operator_has_it(
     telling.cancel()
 
 
+@on_virtual_time
+async def test_a_half_saved_file_does_not_end_the_watcher_at_its_start(tmp_path: Path) -> None:
+    (file := tmp_path / "workflow.py").touch()
+    watcher = ReloadWatcher(cast("Any", Operators(tmp_path)), (str(file),), {}, "1")
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(watcher.watch(), 60)
+
+
 def test_an_edit_is_reported_as_running_only_for_workflows_without_a_release() -> None:
     only_released = describe_reload([FILE], 3, ["rates"], [])
     assert "run the new code" not in only_released
