@@ -153,6 +153,26 @@ async def test_a_launched_project_keeps_its_contracts_and_adopts_only_their_deci
     assert named == [f"GuardedStreamFeed at {feed.address}"]
 
 
+async def test_every_version_without_decimals_gets_a_warning_even_if_only_its_handler_changed(service):
+    async def is_warned() -> bool:
+        words = "workflow", "register", str(service.folder / "workflow.py")
+        network = "--network", str(service.folder.with_name("network.yaml"))
+        ran = await asyncio.to_thread(CliRunner().invoke, app, (*words, *network), catch_exceptions=False)
+        assert ran.exit_code == 0, ran.output
+        return "nothing checks that its values have the 8" in " ".join(ran.output.split())
+
+    write_project(service.folder, "price-oracle")
+    for change in UNSTATED:
+        edit(service, *change)
+    await deploy(service)
+    assert await is_warned()
+    edit(service, "workflow.py", "return await my_price(ctx)", "return int(await my_price(ctx) * 10**6)")
+    assert await is_warned()
+    for file, stated, unstated in UNSTATED:
+        edit(service, file, unstated, stated)
+    assert not await is_warned()
+
+
 UNSTATED_MARKETS = (
     ("markets.py", "decimals=8,", "decimals=None,"),
     ("markets.py", "-> dict[str, Decimal]", "-> dict[str, int]"),

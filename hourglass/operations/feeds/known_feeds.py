@@ -245,6 +245,12 @@ def _check_decimals(
                     f"{second.decimals} decimals. {phase.name!r} states none, so one of them would misread its values. "
                     f"Restore the decimals. {TO_RESCALE}"
                 )
+        # No comparison can see a handler's own scaling, so every such version gets the warning.
+        for decimals in sorted({feed.decimals for feed in readers}):
+            yield (
+                f"! {phase.name!r} states no decimals, so nothing checks that its values have the {decimals} of its "
+                f"feeds. Give the phase `decimals={decimals}`, and return a Decimal."
+            )
         return
     is_adopted = before.name == phase.name and decimals_of(before) is None
     for feed in (feed for feed in feeds if feed.is_exposed and feed.decimals != stated):
