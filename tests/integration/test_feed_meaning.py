@@ -17,6 +17,8 @@ from hourglass.cli.doctor.contracts import check_contracts, check_network_contra
 from hourglass.cli.doctor.released_contracts import UNCHECKED_MEANING
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.errors import ConfigError, RevertedError
+from hourglass.operations.feeds import stream_feeds
+from hourglass.operations.feeds.site import Site
 from hourglass.operations.project import contracts
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import read_addresses
@@ -363,3 +365,45 @@ async def test_a_new_feed_gets_a_warning_while_its_policy_trusts_a_version_witho
     await service.world.advance(2)
     assert await is_warned(early), "version 1 is trusted during the overlap"
     assert not await is_warned(await deploy_policy())
+
+
+GUARDED_STREAM = (
+    'continuous(timeout="1h", interval="6s", keep="latest", sign_definition=True, '
+    'deliver_when=moved_by("1%", or_older_than="1h")'
+)
+
+
+@pytest.mark.parametrize("is_stated", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "phase"),
+    [("price-feed", 'immediate(timeout="1m"'), ("stream-feed", GUARDED_STREAM)],
+    ids=["price-feed", "stream-feed"],
+)
+async def test_a_repeated_set_up_keeps_the_policy_and_feed_of_070_unless_the_phase_states_decimals(
+    service, monkeypatch, kind, phase, is_stated
+):
+    """With stated decimals, only a third party can have deployed the earlier builds."""
+    deploy_current = Site.deploy
+
+    async def deploy_released(site, name, code, *salt):
+        released = code.replace(load_contract(name).bytecode, Build(name, "2766dd98").contract.bytecode)
+        return await deploy_current(site, name, released, *salt)
+
+    async def set_up() -> tuple[str, str]:
+        await service.command("workflow register plain.py")
+        policy = (await service.command(f"deploy policy {NAME} --owner 0x{'12' * 20} --delay 1s"))["policy"]
+        feed = await service.command(f"deploy {kind} {NAME} --policy {policy} --connect")
+        return policy, feed["feed" if kind == "stream-feed" else "consumer"]
+
+    code, file = UNGUARDED.format(phase), service.folder / "plain.py"
+    code = code if is_stated else code.replace("-> Decimal", "-> int").replace(", decimals=8", "")
+    file.write_text(code)
+    with monkeypatch.context() as released:
+        released.setattr(Site, "deploy", deploy_released)
+        released.setattr(stream_feeds, "choose_limits", stream_feeds.earlier_limits)
+        launched = await set_up()
+    if kind == "stream-feed":
+        file.write_text(code.replace("operator_set=1", f'deliver_to="{launched[1]}", operator_set=1'))
+    repeated = await set_up()
+    assert [old != new for old, new in zip(launched, repeated, strict=True)] == [is_stated] * 2
+    assert await set_up() == repeated

@@ -1,7 +1,7 @@
 """Chooses the phase and the contract of a declared feed, and its constructor's arguments."""
 
 from collections.abc import Awaitable, Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
@@ -127,7 +127,7 @@ def _design_price_feed(
     async def deploy(site: Site, registered: RegisteredWorkflow, policy: Address) -> Address:
         options = PolicyOptions(policy, phase.name, decode_payload(config.payload), False, max_age_s)
         deployer = await ConsumerDeployer.guarded(site, registered, options, (phase.name,))
-        decimals = choose_decimals(config.decimals, phase)
+        deployer, decimals = replace(deployer, keeps_earlier=False), choose_decimals(config.decimals, phase)
         return (await deployer.deploy_price_feed(decimals, description, bounds)).deployed.address
 
     return FeedDesign("GuardedPriceFeed", terms, deploy)

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from hourglass.chain.account_code import is_contract_account
+from hourglass.chain.builds import GUARDED_FEEDS
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
@@ -15,6 +16,7 @@ from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.operations.feeds.bounds import Bounds
 from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
+from hourglass.operations.feeds.earlier_builds import choose_build
 from hourglass.operations.feeds.site import DeployedContract, Site
 from hourglass.operations.feeds.subscribing import PolicyOptions, Subscription, connect_consumer, subscribe
 from hourglass.operations.payer import Payer
@@ -57,6 +59,8 @@ class ConsumerDeployer:
     """The policy, phase and payload. If set, the contract's guarded variant is deployed."""
     connects: bool = False
     """True if the new contract becomes the consumer of the subscription's phase at once."""
+    keeps_earlier: bool = True
+    """Return an earlier release's build of the same guarded feed, if it exists."""
 
     @classmethod
     async def guarded(
@@ -124,7 +128,9 @@ class ConsumerDeployer:
         if self.subscription is not None:
             contract, trusted = f"Guarded{contract}", (self.subscription.as_tuple(self.deliveries.address),)
         code = load_contract(contract).encode_creation_code(*trusted, *arguments)
-        deployed, subscription = await self.site.deploy(contract, code), self.subscription
+        if (subscription := self.subscription) and self.keeps_earlier and contract in GUARDED_FEEDS:
+            code = await choose_build(self.site, subscription.workflow.definition, contract, code)
+        deployed = await self.site.deploy(contract, code)
         if subscription is not None and self.connects:
             consumer = Consumer(deployed.address, chain_id=self.site.destination_id)
             await connect_consumer(self.site.source, subscription.workflow, subscription.phase, consumer)

@@ -17,6 +17,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     policy_creation_code,
 )
 from hourglass.operations.feeds.bounds import MAX_SECONDS
+from hourglass.operations.feeds.earlier_builds import choose_build
 from hourglass.operations.feeds.site import DeployedContract, Site
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import require_safe_starters
@@ -83,7 +84,10 @@ async def deploy_trust_policy(
             "! The policy has no minimum stake. Set `required_stake` on every phase to give it one."
         )
     code = policy_creation_code(accounts, rules, first.definition)
-    salt = await _salt_for_trust(site.target.chain, code, first.definition_hash) if must_trust else SALT
+    if must_trust:
+        salt = await _salt_for_trust(site.target.chain, code, first.definition_hash)
+    else:
+        code, salt = await choose_build(site, first.definition, "TrustPolicy", code), SALT
     return await site.deploy("TrustPolicy", code, salt), first
 
 
