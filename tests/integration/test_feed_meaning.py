@@ -373,6 +373,21 @@ GUARDED_STREAM = (
 )
 
 
+deploy_current = Site.deploy
+
+
+async def deploy_released(site, name, code, *salt):
+    released = code.replace(load_contract(name).bytecode, Build(name, "2766dd98").contract.bytecode)
+    return await deploy_current(site, name, released, *salt)
+
+
+async def set_up(service: Service, kind: str) -> tuple[str, str]:
+    await service.command("workflow register plain.py")
+    policy = (await service.command(f"deploy policy {NAME} --owner 0x{'12' * 20} --delay 1s"))["policy"]
+    feed = await service.command(f"deploy {kind} {NAME} --policy {policy} --connect")
+    return policy, feed["feed" if kind == "stream-feed" else "consumer"]
+
+
 @pytest.mark.parametrize("is_stated", [False, True])
 @pytest.mark.parametrize(
     ("kind", "phase"),
@@ -383,27 +398,33 @@ async def test_a_repeated_set_up_keeps_the_policy_and_feed_of_070_unless_the_pha
     service, monkeypatch, kind, phase, is_stated
 ):
     """With stated decimals, only a third party can have deployed the earlier builds."""
-    deploy_current = Site.deploy
-
-    async def deploy_released(site, name, code, *salt):
-        released = code.replace(load_contract(name).bytecode, Build(name, "2766dd98").contract.bytecode)
-        return await deploy_current(site, name, released, *salt)
-
-    async def set_up() -> tuple[str, str]:
-        await service.command("workflow register plain.py")
-        policy = (await service.command(f"deploy policy {NAME} --owner 0x{'12' * 20} --delay 1s"))["policy"]
-        feed = await service.command(f"deploy {kind} {NAME} --policy {policy} --connect")
-        return policy, feed["feed" if kind == "stream-feed" else "consumer"]
-
     code, file = UNGUARDED.format(phase), service.folder / "plain.py"
     code = code if is_stated else code.replace("-> Decimal", "-> int").replace(", decimals=8", "")
     file.write_text(code)
     with monkeypatch.context() as released:
         released.setattr(Site, "deploy", deploy_released)
         released.setattr(stream_feeds, "choose_limits", stream_feeds.earlier_limits)
-        launched = await set_up()
+        launched = await set_up(service, kind)
     if kind == "stream-feed":
         file.write_text(code.replace("operator_set=1", f'deliver_to="{launched[1]}", operator_set=1'))
-    repeated = await set_up()
+    repeated = await set_up(service, kind)
     assert [old != new for old, new in zip(launched, repeated, strict=True)] == [is_stated] * 2
-    assert await set_up() == repeated
+    assert await set_up(service, kind) == repeated
+
+
+async def test_a_third_partys_deployment_of_the_new_builds_displaces_no_feed_of_070(service, monkeypatch):
+    async def deploy_both(site, name, code, *salt):
+        await deploy_current(site, name, code, *salt)
+        return await deploy_released(site, name, code, *salt)
+
+    code = (
+        UNGUARDED.format('immediate(timeout="1m"').replace("-> Decimal", "-> int").replace(", decimals=8", "")
+    )
+    (file := service.folder / "plain.py").write_text(code)
+    with monkeypatch.context() as released:
+        released.setattr(Site, "deploy", deploy_both)
+        launched = await set_up(service, "price-feed")
+    with pytest.raises(ConfigError, match="several builds"):
+        await set_up(service, "price-feed")
+    file.write_text(code.replace("operator_set=1", f'deliver_to="{launched[1]}", operator_set=1'))
+    assert await set_up(service, "price-feed") == launched

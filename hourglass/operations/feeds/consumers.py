@@ -129,7 +129,7 @@ class ConsumerDeployer:
             contract, trusted = f"Guarded{contract}", (self.subscription.as_tuple(self.deliveries.address),)
         code = load_contract(contract).encode_creation_code(*trusted, *arguments)
         if (subscription := self.subscription) and self.keeps_earlier and contract in GUARDED_FEEDS:
-            code = await choose_build(self.site, subscription.workflow.definition, contract, code)
+            code = await choose_build(self.site, subscription.workflow, contract, code)
         deployed = await self.site.deploy(contract, code)
         if subscription is not None and self.connects:
             consumer = Consumer(deployed.address, chain_id=self.site.destination_id)

@@ -1,26 +1,51 @@
 """Keeps a repeated deployment from replacing a policy or feed of 0.7.0 merely because this package has a new build."""
 
+from collections.abc import Collection
+
 from hourglass.chain.builds import FIRST_HALTING_RELEASE, in_every_build
+from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
+from hourglass.operations.consumer_lookup import read_consumers
 from hourglass.operations.feeds.site import Site
+from hourglass.operations.running_executions import versions_newest_first
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.decimals import decimals_of
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address
 
 
-async def choose_build(site: Site, definition: WorkflowDefinition, name: str, code: bytes) -> bytes:
-    """Return the creation code in the latest build that is deployed, or else `code`. Raises ChainError.
+async def choose_build(site: Site, workflow: RegisteredWorkflow, name: str, code: bytes) -> bytes:
+    """Return the creation code in the build that is deployed, or else `code`. Raises ConfigError or ChainError.
 
-    Anyone can deploy the earlier build, so a definition with decimals, which 0.7.0 cannot have had, never gets it.
-    Whether the contract is connected is no test, because a set-up program's registration disconnects it first.
+    Anyone can deploy either build. A definition with decimals, which 0.7.0 cannot have had, therefore never gets the
+    earlier one. A sole deployment need not be connected, because a set-up program's registration may disconnect it.
     """
-    if any(decimals_of(phase) is not None for phase in definition.phases):
+    if any(decimals_of(phase) is not None for phase in workflow.definition.phases):
         return code
-    for build in reversed(in_every_build(name, code, since=FIRST_HALTING_RELEASE)):
-        if await site.target.chain.has_code(compute_create2_address(build)):
-            if build != code:
-                site.target.progress.note(
-                    f"! This {name} exists in an earlier release's build, which cannot check a value's name and "
-                    "decimals. To replace it, register a version with `decimals=` and deploy a new policy."
-                )
-            return build
-    return code
+    builds = in_every_build(name, code, since=FIRST_HALTING_RELEASE)
+    by_address = {compute_create2_address(build): build for build in builds}
+    if not (deployed := [address for address in by_address if await site.target.chain.has_code(address)]):
+        return code
+    build = by_address[deployed[0] if len(deployed) == 1 else await _find_in_use(site, workflow, deployed)]
+    if build != code:
+        site.target.progress.note(
+            f"! This {name} exists in an earlier release's build, which cannot check a value's name and "
+            "decimals. To replace it, register a version with `decimals=` and deploy a new policy."
+        )
+    return build
+
+
+async def _find_in_use(site: Site, workflow: RegisteredWorkflow, deployed: Collection[Address]) -> Address:
+    """Return the address that the creator last used as a consumer, or as a consumer's policy."""
+    chain = site.target.chain
+    async for version in versions_newest_first(site.source.chain, workflow.creator, workflow.definition.name):
+        for (_, chain_id), consumer in (await read_consumers(site.source, version)).items():
+            if chain_id != chain.chain_id:
+                continue
+            policy = await chain.view_or_none(load_contract("GuardedPriceFeed"), consumer.account, "policy")
+            if in_use := [address for address in deployed if address in (consumer.account, policy)]:
+                return in_use[0]
+    raise invalid_config_error(
+        f"This contract exists in several builds, at {' and '.join(map(str, deployed))}, and the workflow uses none "
+        "of them. Anyone can deploy a build. Use the address that you recorded, or name your feed in `deliver_to`."
+    )

@@ -87,7 +87,7 @@ async def deploy_trust_policy(
     if must_trust:
         salt = await _salt_for_trust(site.target.chain, code, first.definition_hash)
     else:
-        code, salt = await choose_build(site, first.definition, "TrustPolicy", code), SALT
+        code, salt = await choose_build(site, first, "TrustPolicy", code), SALT
     return await site.deploy("TrustPolicy", code, salt), first
 
 
