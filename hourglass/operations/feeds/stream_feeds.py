@@ -192,7 +192,8 @@ async def _keeps_earlier_feed(
             return True
     progress.note(
         f"! {old} is this feed with an earlier release's limits. It is not connected, and anyone could have deployed "
-        f"it, so this command uses {new}. If the earlier feed is yours, it keeps working."
+        f"it, so this command uses {new}. If the earlier feed is yours, it still accepts values, but aggregators "
+        "update it only if `deliver_to` names it."
     )
     return False
 
