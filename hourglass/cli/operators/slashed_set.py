@@ -49,7 +49,7 @@ class SlashedSet:
     key: OperatorSetId
     exposures: list[Exposure]
     unreadable: set[tuple[Address, str]] = field(default_factory=set)
-    """What could not be read: a slasher with "powers" or "slashes", or the AllocationManager with "events"."""
+    """The failed reads: a slasher with "powers" or "slashes", or the AllocationManager with "events"."""
 
     @property
     def exposure(self) -> Exposure:

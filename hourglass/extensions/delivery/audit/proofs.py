@@ -1,4 +1,4 @@
-"""Finds the proofs behind a feed's events. A quorum's certificate shows that an unknown contract's event is no fake."""
+"""Finds the proofs behind a feed's events. A quorum's certificate authenticates an unknown contract's event."""
 
 import asyncio
 from collections.abc import Collection
