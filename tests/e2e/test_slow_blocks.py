@@ -31,7 +31,7 @@ from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 pytestmark = pytest.mark.network
 
 
-BLOCK_S = 12
+BLOCK_S, TICK_S = 12, 6
 REPLACED, MISSED = 1, 2
 """Slots, counted from the one in which the first value is certified."""
 THEFT_S = 30
@@ -71,6 +71,15 @@ async def missed_at_start(network: LocalNetwork, watch: ExecutionId) -> int:
         return [tick["tick"] for tick in known if not tick["missed"]]
 
     return min(await eventually(certified_ticks, "the first value")) - 1
+
+
+def between_ticks(started_at: int, now: int) -> int:
+    """Return the latest time up to `now` that is halfway between two ticks.
+
+    Without a depth, a block that arrives as a tick is due splits the operators between two heads. If that block holds
+    the theft, the tick has no value.
+    """
+    return now - (now - started_at - TICK_S // 2) % TICK_S
 
 
 async def mine_slots(anvil: Anvil, began: int) -> None:
@@ -126,20 +135,21 @@ async def _watch_and_report(
     watch, _ = [await start(driver, spec) for spec in specs]
     await anvil.set_automine(False)
     missed = await missed_at_start(driver.network, watch)
-    mining = asyncio.create_task(mine_slots(anvil, int(time.time())))
+    view = await driver.chain.phase(watch, PhaseIndex(0))
+    assert view is not None
+    began = between_ticks(view.started_at, int(time.time()))
+    mining = asyncio.create_task(mine_slots(anvil, began))
     try:
         # Real time: the stream must run through the replaced block and the missed slot.
-        await asyncio.sleep(THEFT_S)
+        await asyncio.sleep(began + THEFT_S - time.time())
         await local.send(addresses["Vault"], "withdraw(uint256)", 5 * ETHER, sender=2)
         await local.until(addresses["Vault"], "paused()(bool)")
         await local.until(addresses["Feed"], "stored()(int256)")
         alarm = decode_found(await driver.result(watch, 0))
-        view = await driver.chain.phase(watch, PhaseIndex(0))
     finally:
         mining.cancel()
         with suppress(asyncio.CancelledError):
             await mining
-    assert view is not None
-    due = (alarm.time - view.started_at) // 6 + 1
+    due = (alarm.time - view.started_at) // TICK_S + 1
     assert alarm.count == due - missed, f"a tick after the first value is missing: {driver.network.logs()}"
-    assert alarm.count >= THEFT_S // 6
+    assert alarm.count >= THEFT_S // TICK_S
