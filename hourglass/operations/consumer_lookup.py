@@ -1,12 +1,15 @@
 """Reads the consumers that a creator has connected to a version."""
 
+from collections.abc import AsyncIterator
+
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.payer import Payer
+from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex, WorkflowId
 
 
 async def read_consumer(
@@ -44,6 +47,16 @@ async def read_consumers(
         for chain_id in chain_ids
         if (consumer := await read_consumer(payer, version, index, chain_id))
     }
+
+
+async def consumers_newest_first(
+    payer: Payer, workflow: RegisteredWorkflow, chain_id: int
+) -> AsyncIterator[tuple[PhaseIndex, Address]]:
+    """Yield each phase and its consumer on one chain, for the workflow's recent versions. Raises ChainError."""
+    async for version in versions_newest_first(payer.chain, workflow.creator, workflow.definition.name):
+        for (index, at), consumer in (await read_consumers(payer, version)).items():
+            if at == chain_id:
+                yield index, consumer.account
 
 
 async def find_unlisted_destinations(payer: Payer, workflow_id: WorkflowId) -> list[int]:

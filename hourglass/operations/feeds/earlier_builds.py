@@ -5,9 +5,8 @@ from collections.abc import Collection
 from hourglass.chain.builds import FIRST_HALTING_RELEASE, in_every_build
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
-from hourglass.operations.consumer_lookup import read_consumers
+from hourglass.operations.consumer_lookup import consumers_newest_first
 from hourglass.operations.feeds.site import Site
-from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -38,13 +37,10 @@ async def choose_build(site: Site, workflow: RegisteredWorkflow, name: str, code
 async def _find_in_use(site: Site, workflow: RegisteredWorkflow, deployed: Collection[Address]) -> Address:
     """Return the address that the creator last used as a consumer, or as a consumer's policy."""
     chain = site.target.chain
-    async for version in versions_newest_first(site.source.chain, workflow.creator, workflow.definition.name):
-        for (_, chain_id), consumer in (await read_consumers(site.source, version)).items():
-            if chain_id != chain.chain_id:
-                continue
-            policy = await chain.view_or_none(load_contract("GuardedPriceFeed"), consumer.account, "policy")
-            if in_use := [address for address in deployed if address in (consumer.account, policy)]:
-                return in_use[0]
+    async for _, consumer in consumers_newest_first(site.source, workflow, chain.chain_id):
+        policy = await chain.view_or_none(load_contract("GuardedPriceFeed"), consumer, "policy")
+        if in_use := [address for address in deployed if address in (consumer, policy)]:
+            return in_use[0]
     raise invalid_config_error(
         f"This contract exists in several builds, at {' and '.join(map(str, deployed))}, and the workflow uses none "
         "of them. Anyone can deploy a build. Use the address that you recorded, or name your feed in `deliver_to`."

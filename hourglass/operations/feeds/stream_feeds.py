@@ -12,7 +12,7 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
-from hourglass.operations.consumer_lookup import read_consumers
+from hourglass.operations.consumer_lookup import consumers_newest_first
 from hourglass.operations.feeds.bounds import Bounds
 from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
 from hourglass.operations.feeds.limits import (
@@ -24,7 +24,6 @@ from hourglass.operations.feeds.limits import (
 from hourglass.operations.feeds.site import DeployedContract, Site
 from hourglass.operations.feeds.subscribing import connect_consumer, require_policy_of
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
-from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime, OperatorSetId, PhaseIndex
@@ -178,13 +177,10 @@ async def _keeps_earlier_feed(
     chain, progress = site.target.chain, site.target.progress
     if not await chain.has_code(old):
         return False
-    async for version in versions_newest_first(
-        site.source.chain, registered.creator, registered.definition.name
-    ):
-        consumer = (await read_consumers(site.source, version)).get((index, chain.chain_id))
-        if consumer is not None and consumer.account == new:
+    async for connected in consumers_newest_first(site.source, registered, chain.chain_id):
+        if connected == (index, new):
             return False
-        if consumer is not None and consumer.account == old:
+        if connected == (index, old):
             progress.note(
                 "! This feed exists with an earlier release's limits, under which a late operator table can stop it. "
                 "To deploy a successor, pass another --max-table-age, such as the AVS's `max_staleness_s`."
