@@ -8,7 +8,7 @@ import asyncio
 import json
 import os
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -37,7 +37,8 @@ class ReloadWatcher:
     """Watches for hot reloads of the workflows that a local network serves."""
 
     network: "LocalNetwork"
-    served: Collection[str]
+    served: Mapping[str, "Workflow"]
+    """The workflows with which the network started, by spec (FILE.py:NAME)."""
     schedules: Mapping[str, set[str]]
     """Maps each workflow to the addresses of the schedules that `hourglass dev` created for it.
 
@@ -49,8 +50,6 @@ class ReloadWatcher:
     """The consumer address of each phase at the last check, by workflow."""
     _starts: dict[str, int] = field(default_factory=dict)
     """The number of schedules that each workflow declared at the last check."""
-    _names: dict[str, str] = field(default_factory=dict)
-    """Maps each workflow's spec (FILE.py:NAME) to the name that the workflow had when the network started."""
     _running_versions: dict[str, set[str]] = field(default_factory=dict)
     """The names of the operators that have loaded each version of the code."""
     _failed_versions: set[str] = field(default_factory=set)
@@ -58,10 +57,9 @@ class ReloadWatcher:
     operator.
     """
 
-    def record_start(self, workflows: Mapping[str, "Workflow"]) -> None:
-        """Record the workflows with which the network started, by spec."""
-        for spec, workflow in workflows.items():
-            self._names[spec], phases = workflow.name, workflow.compile().phases
+    def __post_init__(self) -> None:
+        for spec, workflow in self.served.items():
+            phases = workflow.compile().phases
             accounts = (None if phase.consumer is None else phase.consumer.account for phase in phases)
             self._consumers[spec] = [None if account is None else str(account) for account in accounts]
 
@@ -97,8 +95,8 @@ class ReloadWatcher:
                     await self._announce_reload(files, redefined, len(reloaded_by))
 
     async def _announce_reload(self, files: Sequence[str], redefined: Sequence[str], operators: int) -> None:
-        released = await self._released() if self._names else {}
-        unreleased = [name for spec, name in self._names.items() if spec not in released]
+        released = await self._released() if self.served else {}
+        unreleased = [workflow.name for spec, workflow in self.served.items() if spec not in released]
         _print_with_time(describe_reload(files, operators, list(released.values()), unreleased))
         for spec in redefined:
             if spec not in self.schedules and spec not in released:
@@ -130,7 +128,8 @@ class ReloadWatcher:
 
         released = {}
         async with EvmChain.connect(load_network(self.network.network_file).chain) as chain:
-            for spec, name in self._names.items():
+            for spec, workflow in self.served.items():
+                name = workflow.name
                 latest = await chain.latest_workflow(self.network.deployment.admin.address, name)
                 if latest is not None and release_of(latest.definition) is not None:
                     released[spec] = name
@@ -143,7 +142,7 @@ class ReloadWatcher:
         """
         creator = self.network.deployment.admin.address
         return self._consumers[spec] == await read_consumers(
-            self.network.network_file, creator, self._names[spec]
+            self.network.network_file, creator, self.served[spec].name
         )
 
     async def _validate_edited_workflow(self, spec: str, is_released: bool) -> tuple[bool, bool]:

@@ -253,12 +253,11 @@ async def _run_dev_network(
                 logs = {
                     node.name: (node.process.log, node.process.log.stat().st_size) for node in network.agents
                 }
-                # An event starts nothing before its schedule exists, so create the schedules before the ready line.
-                schedules, descriptions = await _create_schedules(network, served)
                 # After the ready line, the user may be saving a file, so read the workflows before it.
                 workflows = {spec: load_workflow(spec) for spec in served}
-                changes = ReloadWatcher(network, served, schedules, SCHEDULE_DEPOSIT_ETHER)
-                changes.record_start(workflows)
+                # An event starts nothing before its schedule exists, so create the schedules before the ready line.
+                schedules, descriptions = await _create_schedules(network, workflows)
+                changes = ReloadWatcher(network, workflows, schedules, SCHEDULE_DEPOSIT_ETHER)
                 _print_network_summary(network, workflows, resolved_plan.sandbox is not None)
                 for description in descriptions:
                     out.print(f"\n{description}")
@@ -278,7 +277,7 @@ def _files(specs: Iterable[str]) -> set[str]:
 
 
 async def _create_schedules(
-    network: "LocalNetwork", served: tuple[str, ...]
+    network: "LocalNetwork", workflows: Mapping[str, "Workflow"]
 ) -> tuple[dict[str, set[str]], list[str]]:
     """Create the schedules that the workflow files define.
 
@@ -288,8 +287,7 @@ async def _create_schedules(
 
     schedules: dict[str, set[str]] = {}
     descriptions = []
-    for spec in served:
-        workflow = load_workflow(spec)
+    for spec, workflow in workflows.items():
         if workflow.runs_by_itself:
             schedules[spec] = set()
             for schedule in await start_declared_schedules(

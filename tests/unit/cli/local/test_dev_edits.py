@@ -10,11 +10,18 @@ import pytest
 from waiting import on_virtual_time
 
 from agent.performers.code_files import NOT_RELOADED, RELOADED
+from hourglass import Context, Workflow
 from hourglass.cli.local import code_changes as dev_edits
 from hourglass.cli.local.code_changes import ReloadWatcher, describe_reload
 
 FILE = "/somewhere/workflow.py"
 FEED = "0x" + "11" * 20
+RATES = Workflow("rates")
+
+
+@RATES.immediate(operator_set=1, threshold="66.67%", timeout="1m")
+async def rate(ctx: Context) -> int:
+    return 1
 
 
 class Operators:
@@ -41,7 +48,7 @@ async def test_an_edit_is_told_once_and_when_every_running_operator_has_it(
 ) -> None:
     monkeypatch.setattr(dev_edits, "POLL_INTERVAL_S", 0.01)
     operators = Operators(tmp_path)
-    telling = asyncio.create_task(ReloadWatcher(cast("Any", operators), (), {}, "1").watch())
+    telling = asyncio.create_task(ReloadWatcher(cast("Any", operators), {}, {}, "1").watch())
 
     async def told() -> str:
         await asyncio.sleep(0.1)
@@ -71,7 +78,7 @@ async def test_an_edit_is_told_once_and_when_every_running_operator_has_it(
 @on_virtual_time
 async def test_a_half_saved_file_does_not_end_the_watcher_at_its_start(tmp_path: Path) -> None:
     (file := tmp_path / "workflow.py").touch()
-    watcher = ReloadWatcher(cast("Any", Operators(tmp_path)), (str(file),), {}, "1")
+    watcher = ReloadWatcher(cast("Any", Operators(tmp_path)), {str(file): RATES}, {}, "1")
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(watcher.watch(), 60)
 
@@ -101,9 +108,7 @@ async def edit_twice(
     network = SimpleNamespace(
         network_file=None, deployment=SimpleNamespace(admin=SimpleNamespace(address=None))
     )
-    watcher = ReloadWatcher(
-        cast("Any", network), [FILE], {}, "10", _consumers={FILE: [None]}, _names={FILE: "rates"}
-    )
+    watcher = ReloadWatcher(cast("Any", network), {FILE: RATES}, {}, "10")
     for _ in range(2):
         await watcher._announce_reload([FILE], [], 3)
 
