@@ -63,6 +63,8 @@ STATUS_CONFLICT = "409"
 """The status code (conflict) with which the server ends a pull request, for example if the next message would exceed
 the request's byte limit.
 """
+BATCH_COMPLETED, BYTES_EXHAUSTED = "Batch Completed", "Message Size Exceeds MaxBytes"
+"""The conflicts that end a full request. In a cluster they can overtake its messages, which wait for replication."""
 
 log = Logger()
 
@@ -122,9 +124,13 @@ class PullSubscription:
                     yield message
                     break
                 status, description = parse_status(message.headers)
-                if message.subject != inbox:
+                if message.subject != inbox or description == BATCH_COMPLETED:
                     continue
-                if status in EXPIRED or (status == STATUS_CONFLICT and number):
+                if (
+                    status in EXPIRED
+                    or description == BYTES_EXHAUSTED
+                    or (status == STATUS_CONFLICT and number)
+                ):
                     return
                 if status != HEARTBEAT:
                     raise nats.js.errors.ServiceUnavailableError(description=f"{status} {description}")

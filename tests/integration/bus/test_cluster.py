@@ -28,6 +28,7 @@ from secured_bus import (
 )
 from waiting import TIMEOUT_S, eventually
 
+from hourglass.bus import nats_consumer
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.server_files import server_folder
@@ -154,6 +155,20 @@ async def test_servers_are_started_anew_one_by_one_and_nothing_is_lost(pair: Pai
             await server.start_process()
             await until_longer(acknowledged)
         await until(requests, *acknowledged)
+
+
+@pytest.mark.parametrize("limit", [("BATCH", 8), ("BATCH_BYTES", 4_000)], ids=["messages", "bytes"])
+async def test_a_backlog_of_full_batches_arrives_once_and_in_order(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, limit: tuple[str, int]
+) -> None:
+    """The status that ends a full batch can overtake its messages, which wait for replication."""
+    monkeypatch.setattr(nats_consumer, *limit)
+    backlog = [str(number).encode() for number in range(200)]
+    for data in backlog:
+        await pair.asking.publish(request(), data)
+    async with hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests:
+        for data in backlog:
+            assert await next_of(requests) == (request(), data)
 
 
 async def test_a_cluster_without_a_majority_is_waited_for(pair: Pair) -> None:
