@@ -20,6 +20,10 @@ EXPORTED = (
     "WorkflowStateMachine",
     "WorkflowRegistry",
     "TriggerConditions",
+    "AtCostVault",
+    "VaultStarts",
+    "VaultRecounts",
+    "VaultPayouts",
     "FeeVault",
     "StreamFeeVault",
     "StreamMeter",
@@ -95,15 +99,20 @@ CONTRACTS_FOR_PROJECTS = (
 """The contracts that generated projects deploy. Their sources ship through the link hourglass/solidity."""
 DENSE = ("Schedules", "StreamMeter")
 """The contracts that are optimized for size, because they embed other contracts or are near the size limit."""
-CALLED_THROUGH = {"WorkflowStateMachine": ("WorkflowRegistry",)}
+CALLED_THROUGH = {
+    "WorkflowStateMachine": ("WorkflowRegistry",),
+    "AtCostVault": ("VaultStarts", "VaultRecounts", "VaultPayouts"),
+}
 """Delegate-call targets by contract. Their functions, events and errors are merged into the contract's ABI."""
 ERRORS_THROUGH = {
     "WorkflowStateMachine": (
         "TriggerConditions",
         "FeeVault",
+        "AtCostVault",
         "EquivocationJudge",
         "AllocationManagerSlasher",
     ),
+    "AtCostVault": ("WorkflowStateMachine", "OperatorTable", "EcdsaOperatorTable"),
     "StreamMeter": ("OperatorTable", "EcdsaOperatorTable"),
     "TaskMailbox": ("OperatorTable", "EcdsaOperatorTable"),
 }

@@ -1072,6 +1072,12 @@ class Reason(Enum):
         "A pauser has suspended registrations, new executions, triggers and submissions. Deadlines keep running.",
         "Wait until the contract is unpaused, or contact its admin.",
     )
+    BALANCE_SPENT = (
+        "balance_spent", Fault.AUTHOR,
+        "The payer's balance or daily budget in the fee vault does not cover the transaction.",
+        "The balance is too low, today's budget is spent, or gas costs more than the payer covers.",
+        "Check `hourglass fees show`. Add ether with `hourglass fees deposit`, or raise the budget with its `--per-day`.",
+    )
     FEE_NOT_MET = (
         "fee_not_met", Fault.USER,
         "The fee cannot be paid as offered.",

@@ -11,14 +11,17 @@ from hourglass.avs.values import AddressList, Amount, ApiUrl, BusUrl, Curve, Nam
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
 from hourglass.chain.fees.streams import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S, StreamRate
+from hourglass.chain.fees.terms import Terms
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.settings.types import FilePath, StrictModel
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 MAX_OPERATORS = 100
 """The longest allowlist whose storage fits into the launch transaction."""
 MAX_AGGREGATORS = 32
 MAX_FEE = 2**96 - 1
+AT_COST_MAX_GAS_PRICE = 500 * 10**9
 SLASHABLE_S = 14 * DAY_S
 """EigenLayer's deallocation delay on Ethereum. Stake that began to leave this long ago cannot be slashed."""
 EXECUTION_S = 3_600
@@ -160,6 +163,12 @@ class SlashingConfig(StrictModel):
 class FeesConfig(StrictModel):
     """The fee schedule. Amounts are in the token's smallest unit, or written like `0.001 ether`."""
 
+    at_cost: bool = False
+    """Charge gas at cost from each payer's balance, and pay operators weekly. `avs init` sets it. Without it, the AVS
+    uses the earlier vault, which also takes tokens.
+    """
+    gas_deposit: Amount = Field(default=4 * 10**16, gt=0, lt=2**64)
+    """With `at_cost`, what an initiator without a balance sends for each phase's gas. The unused part returns."""
     token: NonZeroAddress | None = None
     """The ERC-20 token in which fees are paid. Default: ether."""
     workflow_fee: Amount = Field(default=0, le=MAX_FEE)
@@ -175,7 +184,7 @@ class FeesConfig(StrictModel):
     submitter_bounty: Amount = Field(default=0, le=MAX_FEE)
     """The aggregator's reward for each certificate, on top of its gas."""
     max_gas_price: Amount = Field(default=50 * 10**9, lt=2**64)
-    """The highest gas price, in wei, at which an aggregator is reimbursed."""
+    """The highest gas price, in wei, at which an aggregator is reimbursed. With `at_cost`, the default is 500 gwei."""
     gas_rate: Amount | None = Field(default=None, le=MAX_FEE)
     """Token units paid per ether of gas cost. Default: full reimbursement with ether, and none with a token."""
     stream_fee_per_tick: Amount = Field(default=0, le=MAX_FEE)
@@ -202,6 +211,22 @@ class FeesConfig(StrictModel):
             self.stream_period_s,
             self.stream_window_s,
             self.stream_fee_per_tick,
+        )
+
+    def terms(self, owner: Address) -> Terms:
+        """Return the settings as an `AtCostVault` stores them. `owner` is the default recipient."""
+        has_cap = "max_gas_price" in self.model_fields_set
+        return Terms(
+            self.phase_fee,
+            self.stream_fee_per_tick,
+            self.stream_fee_per_second,
+            self.max_gas_price if has_cap else AT_COST_MAX_GAS_PRICE,
+            self.protocol_bps,
+            self.stream_window_s,
+            Address.parse(self.pricer) if self.pricer else ZERO_ADDRESS,
+            self.gas_deposit,
+            Address.parse(self.protocol_recipient) if self.protocol_recipient else owner,
+            self.workflow_fee,
         )
 
     @model_validator(mode="after")

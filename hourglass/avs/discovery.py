@@ -117,14 +117,20 @@ async def _place_on_source(deployment: AvsDeployment) -> None:
     if config.chains:
         site.place("reports", "Reports", str(machine), deliveries)
     if config.fees:
-        await _place_fee_vault(site, machine)
+        await _place_fee_vault(site, machine, config.fees.at_cost)
 
 
-async def _place_fee_vault(site: Site, machine: Address) -> None:
+async def _place_fee_vault(site: Site, machine: Address, at_cost: bool) -> None:
     vault = await site.read(MACHINE, machine, "feeVault", default=ZERO_ADDRESS)
     if vault != ZERO_ADDRESS:
         site.addresses.setdefault("fee_vault", vault)
-    if "fee_vault" not in site.addresses:
+    if "fee_vault" not in site.addresses and at_cost:
+        starts = site.place("vault_starts", "VaultStarts", str(machine))
+        recounts = site.place("vault_recounts", "VaultRecounts", str(machine))
+        keys = str(site.eigenlayer("key_registrar"))
+        payouts = site.place("vault_payouts", "VaultPayouts", str(machine), keys)
+        site.place("fee_vault", "AtCostVault", str(machine), starts, recounts, payouts)
+    elif "fee_vault" not in site.addresses:
         keys = str(site.eigenlayer("key_registrar"))
         meter = site.place("stream_meter", "StreamMeter", str(machine), keys)
         site.place("fee_vault", "StreamFeeVault", str(machine), keys, meter)

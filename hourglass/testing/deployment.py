@@ -8,6 +8,7 @@ from typing import Any
 
 from hourglass.avs.changes import Change
 from hourglass.avs.config import FeesConfig
+from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE
 from hourglass.avs.direct import DirectSetup, plan_direct
 from hourglass.avs.networks import EigenLayerAddresses
@@ -55,17 +56,8 @@ RECEIPT_POLL_S = 0.003
 RESEND_INTERVAL_S = 1.0
 FREE = FeesConfig(max_gas_price=0, gas_rate=0)
 """The schedule of a new fee vault."""
-LOCAL_FEES = FeesConfig(
-    phase_fee=10**16,
-    protocol_bps=1_000,
-    submitter_bounty=10**14,
-    stream_fee_per_tick=99 * 10**10,
-    stream_fee_per_second=10**10,
-    stream_gas_allowance=2 * 10**15,
-    stream_period_s=60,
-    stream_window_s=60,
-)
-"""The schedule of `hourglass dev --fees`. Streams are settled about every 60 ticks, so that earnings appear early."""
+LOCAL_FEES = FeesConfig.model_validate(DEFAULT_FEES | {"stream_window_s": 60})
+"""The fees of `hourglass dev --fees`: those of a new AVS, with refunds after a minute instead of an hour."""
 
 
 OperatorSetRef = int | OperatorSetId

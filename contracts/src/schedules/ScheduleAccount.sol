@@ -5,6 +5,7 @@ import {IERC20} from "@openzeppelin/contracts/token/ERC20/IERC20.sol";
 import {SafeERC20} from "@openzeppelin/contracts/token/ERC20/utils/SafeERC20.sol";
 import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
 
+import {ISponsoredStarts} from "../interfaces/IAtCostVault.sol";
 import {IFeeVault} from "../interfaces/IFeeVault.sol";
 import {
     IWorkflowStateMachine,
@@ -16,8 +17,9 @@ import {GasPrices} from "../libraries/GasPrices.sol";
 import {MachineViews} from "../libraries/MachineViews.sol";
 
 /// @title Base contract of all schedules: an account that executes a workflow for its owner
-/// @notice A schedule holds the owner's deposit and is the initiator of its executions. It pays their fees and
-/// reimburses the gas of the caller that starts them.
+/// @notice A schedule is the initiator of its executions. It pays their fees and reimburses the gas of the caller that
+/// starts them: from its owner's balance in the fee vault if the owner sponsors it there, and otherwise from its own
+/// deposit. The daily limit of a sponsored schedule counts only the gas of its starts.
 abstract contract ScheduleAccount is ReentrancyGuardTransient {
     using SafeERC20 for IERC20;
 
@@ -90,10 +92,10 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
 
     // ── Constants and storage ────────────────────────────────────────────────────────────────────────
 
-    /// @notice Gas that cannot be measured inside the call. TRANSACTION_GAS covers the intrinsic gas without calldata
-    /// and the first access to the schedule's code. PAYMENT_GAS covers the reimbursement transfer and the event that
-    /// follows it.
-    uint256 public constant TRANSACTION_GAS = 23_800;
+    /// @notice Gas that cannot be measured inside the call. TRANSACTION_GAS covers the least intrinsic gas without
+    /// calldata (EIP-2780) and the first access to the schedule's code. PAYMENT_GAS covers the reimbursement transfer and
+    /// the event that follows it.
+    uint256 public constant TRANSACTION_GAS = 17_600;
     uint256 public constant PAYMENT_GAS = 11_500;
     uint32 internal constant UNLIMITED_RUNS = type(uint32).max;
 
@@ -230,6 +232,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         // fork. The second write is cheap.
         uint256 counted = fee + (gasAtEntry - gasleft()) * price;
         _spend(counted);
+        address vault = _sponsoringVault();
         uint256 gasUsed = PAYMENT_GAS;
         // Reimburse intrinsic gas only to plain EOAs. A contract or an EIP-7702 account can start many executions in
         // one transaction.
@@ -239,8 +242,13 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         gasUsed += gasAtEntry - gasleft();
         spent = fee + gasUsed * price;
         _spend(spent - counted);
-        _requireDeposit(spent - fee);
-        _send(msg.sender, spent - fee);
+        if (vault != address(0)) {
+            // At least 1 wei, so that a gas estimate at a price of zero includes the transfer.
+            ISponsoredStarts(vault).pay(owner, msg.sender, (spent - fee) | 1);
+        } else {
+            _requireDeposit(spent - fee);
+            _send(msg.sender, spent - fee);
+        }
     }
 
     function _spend(uint256 amount) internal {
@@ -284,7 +292,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
 
     function _prepareFee(bytes32 workflowId, bytes memory payload, address payer) private returns (uint256) {
         address vault = machine.feeVault();
-        if (vault == address(0)) return 0;
+        if (vault == address(0) || (payer == address(this) && _sponsoringVault() != address(0))) return 0;
         uint32 phaseCount = MachineViews.phaseCount(machine, workflowId);
         (address token, uint256 total) = IFeeVault(vault).quote(workflowId, address(this), payload, phaseCount);
         if (token == address(0)) {
@@ -304,6 +312,14 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         }
         IERC20(token).forceApprove(vault, total);
         return 0;
+    }
+
+    /// @dev Returns the fee vault if the owner sponsors this schedule there, and otherwise zero. The owner then pays for
+    /// the next start that sends no ether. Earlier vaults lack the function, and revert.
+    function _sponsoringVault() private returns (address vault) {
+        vault = machine.feeVault();
+        (bool success, bytes memory answer) = vault.call(abi.encodeCall(ISponsoredStarts.chargeTo, (owner)));
+        if (!success || bytes32(answer) != bytes32(uint256(1))) return address(0);
     }
 
     /// @dev Reverts unless the balance covers `amount`. Collects refunds from the fee vault first if necessary.

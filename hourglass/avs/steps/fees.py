@@ -5,6 +5,7 @@ from hourglass.avs.config import FeesConfig
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.chain.fees.streams import StreamMeter, StreamRate
+from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.tokens import Currency, read_currency
 from hourglass.common.amounts import UNITS, format_gwei
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -20,6 +21,28 @@ async def configure_fees(deployment: AvsDeployment) -> Findings:
         if current != ZERO_ADDRESS:
             yield machine.change(f"stop charging fees through {current}", "setFeeVault", ZERO_ADDRESS)
         return
+    async for finding in _set_terms(site, fees) if fees.at_cost else _set_earlier_prices(site, fees):
+        yield finding
+    vault = site.addresses["fee_vault"]
+    if current != vault:
+        yield machine.change(f"charge fees through {vault}", "setFeeVault", vault)
+
+
+async def _set_terms(site: Site, fees: FeesConfig) -> Findings:
+    vault, terms = Target(site, "AtCostVault", site.addresses["fee_vault"]), fees.terms(site.owner)
+    if tuple(await vault.read("terms", default=Terms().as_struct())) == terms.as_struct():
+        return
+    show = (await read_currency(site.chain, None)).format_amount
+    phases = f"phases priced by {fees.pricer}" if fees.pricer else f"{show(terms.phase_fee)} per phase"
+    description = (
+        f"set the fees: {phases}, {show(terms.tick_fee)} per tick, {show(terms.second_fee)} per second of a stream, "
+        f"{show(terms.workflow_fee)} per workflow, gas at cost up to {format_gwei(terms.max_gas_price_wei)}, "
+        f"{terms.protocol_bps / 100:g}% to {terms.protocol_recipient}"
+    )
+    yield vault.change(description, "setTerms", terms.as_struct())
+
+
+async def _set_earlier_prices(site: Site, fees: FeesConfig) -> Findings:
     vault, schedule = Target(site, "FeeVault", site.addresses["fee_vault"]), _schedule(fees, site.owner)
     currency = await read_currency(site.chain, Address.parse(fees.token) if fees.token else None)
     if tuple(await vault.read("schedule", default=EMPTY_SCHEDULE)) != schedule:
@@ -35,8 +58,6 @@ async def configure_fees(deployment: AvsDeployment) -> Findings:
         yield vault.change(f"set the fee schedule: {prices}{share}", "setSchedule", schedule)
     async for finding in _set_stream_rate(site, fees, currency):
         yield finding
-    if current != vault.address:
-        yield machine.change(f"charge fees through {vault.address}", "setFeeVault", vault.address)
 
 
 async def _set_stream_rate(site: Site, fees: FeesConfig, currency: Currency) -> Findings:

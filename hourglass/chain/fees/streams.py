@@ -13,6 +13,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, WIDEST_RANGE, RangeSize, read_in_ranges
+from hourglass.chain.fees.recounts import StreamId as StreamId
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Chain
 from hourglass.errors import RevertedError
@@ -21,7 +22,6 @@ from hourglass.workflow.identifiers import (
     WORD_BYTES,
     ZERO_ADDRESS,
     Address,
-    Attempt,
     BlockNumber,
     ExecutionId,
     PhaseIndex,
@@ -81,15 +81,6 @@ class StreamRate:
         """
         arguments = token or ZERO_ADDRESS, (self.per_second, self.gas_allowance, self.period_s, self.window_s)
         return ("setRateWithTickFee", *arguments, self.per_tick) if self.per_tick else ("setRate", *arguments)
-
-
-@dataclass(frozen=True, slots=True)
-class StreamId:
-    """Identifies one attempt of a stream phase."""
-
-    execution: ExecutionId
-    phase: PhaseIndex
-    attempt: Attempt
 
 
 @dataclass(frozen=True, slots=True)

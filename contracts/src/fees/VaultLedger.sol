@@ -1,0 +1,381 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
+import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
+import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
+
+import {IAtCostVault} from "../interfaces/IAtCostVault.sol";
+import {IWorkflowStateMachine} from "../interfaces/IWorkflowStateMachine.sol";
+import {GasPayments} from "../libraries/GasPayments.sol";
+import {GasPrices} from "../libraries/GasPrices.sol";
+
+/// @title The storage of AtCostVault and its modules, and the moves between its accounts
+/// @dev Invariant: the vault holds the sum of all balances, escrows, pools and withheld shares, and the two amounts in
+/// `_shared`. Modules run by `delegatecall`, so only this contract declares storage. Structs are packed tightly, because
+/// a new slot costs 110,020 gas after the Amsterdam fork.
+abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
+    using SafeCast for uint256;
+
+    /// @param running What the account's running executions can cost in a day, in RUNNING_UNIT.
+    /// @param day The day to which `spent` belongs. It also keeps the slot from being cleared and paid for again.
+    /// @param id The key in `_payers`, or zero until the account sets a budget.
+    struct Account {
+        uint88 balance;
+        uint80 spent;
+        uint32 running;
+        uint24 day;
+        uint32 id;
+    }
+
+    /// @param isSponsored True if only the account's budget limits the spender.
+    struct Allowance {
+        uint96 perDay;
+        uint96 spent;
+        uint24 day;
+        bool isSponsored;
+    }
+
+    /// @dev Fees and gas are kept apart, so that expensive gas cannot take the operators' pay.
+    /// @param running This execution's part of `Account.running`.
+    /// @param payerId Zero if the initiator sent the ether with the start.
+    /// @param termsId Zero if the execution paid nothing here.
+    /// @param streams The streams whose first attempt has no result.
+    /// @param resultAt The time of the result of the workflow's only stream.
+    struct Escrow {
+        uint72 fees;
+        uint64 gas;
+        uint24 running;
+        uint32 payerId;
+        uint16 termsId;
+        uint8 streams;
+        uint8 flags;
+        uint32 resultAt;
+    }
+
+    /// @dev Written only if the initiator sent the ether, or a pricer set the fee.
+    struct Purchase {
+        address initiator;
+        uint72 perPhase;
+        uint8 phasesLeft;
+    }
+
+    /// @dev Written only if an escrow must outlast its execution, for recounts.
+    /// @param recounter The sender of a recount that lowered a charge. It is reimbursed with the refund.
+    struct Hold {
+        uint32 endedAt;
+        uint32 until;
+        address recounter;
+        uint32 owedGwei;
+    }
+
+    /// @dev The extent of all attempts of a workflow's streams, in all and within one day.
+    struct Plan {
+        bool isKnown;
+        uint8 streams;
+        uint56 ticks;
+        uint56 duration;
+        uint40 dayTicks;
+        uint48 dayDuration;
+    }
+
+    struct Stream {
+        uint32 interval;
+        uint32 timeout;
+        bool isOnly;
+    }
+
+    /// @param reimbursed A bitmap of the positions of the aggregators that were reimbursed for a recount.
+    struct Count {
+        uint32 ticks;
+        uint32 reimbursed;
+        bool exists;
+    }
+
+    /// @dev A payout that needs more than one transaction.
+    struct Payout {
+        Pool pool;
+        uint32 nextOperator;
+        uint72 paid;
+    }
+
+    /// @param aggregators Earnings of the aggregators that belong to no table.
+    /// @param rebate Forfeited shares. They pay the next fees, so that nobody gains from reporting an absence.
+    struct Shared {
+        uint16 lastTermsId;
+        uint32 lastPayerId;
+        uint96 aggregators;
+        uint96 rebate;
+    }
+
+    /// @dev The phase fees in escrow under a pricer, and their minimum in the latest and the previous period.
+    struct Load {
+        uint80 total;
+        uint32 period;
+        uint72 current;
+        uint72 before;
+    }
+
+    enum ReportStatus {
+        NONE,
+        OPEN,
+        FORFEITED
+    }
+
+    uint8 internal constant ENDED = 1;
+    uint8 internal constant HELD = 2;
+    uint8 internal constant PRICED = 4;
+    uint8 internal constant RENEWAL = 8;
+
+    address internal constant ETHER = address(0);
+    uint256 internal constant BPS = 10_000;
+    uint256 internal constant RUNNING_UNIT = 0.00001 ether;
+    uint256 internal constant AGGREGATORS_BPS = 1_500;
+    uint256 private constant LOAD_PERIOD = 10 minutes;
+    /// @dev A lower bound on the gas of a reimbursement after its measurement: the transfer and its events.
+    uint256 internal constant PAYMENT_GAS = 11_000;
+    /// @dev Storage refunds return up to this part of a transaction's gas (EIP-3529), and no contract can observe them.
+    uint256 internal constant REFUND_QUOTIENT = 5;
+
+    /// @notice The state machine that this vault serves.
+    IWorkflowStateMachine public immutable machine;
+
+    Shared internal _shared;
+    Load internal _load;
+    mapping(uint16 termsId => Terms) internal _terms;
+    mapping(address account => Account) internal _accounts;
+    mapping(address account => uint256 perDay) internal _budgets;
+    mapping(uint32 id => address) internal _payers;
+    mapping(address account => mapping(address spender => Allowance)) internal _allowances;
+    mapping(bytes32 workflowId => Plan) internal _plans;
+    mapping(bytes32 workflowId => mapping(uint256 phaseIndex => Stream)) internal _streams;
+    mapping(bytes32 executionId => Escrow) internal _escrows;
+    mapping(bytes32 executionId => Purchase) internal _purchases;
+    mapping(bytes32 executionId => Hold) internal _holds;
+    mapping(bytes32 executionId => mapping(uint256 phaseIndex => uint256)) internal _resultTimes;
+    mapping(bytes32 stream => Count) internal _counts;
+    mapping(bytes32 pool => Pool) internal _pools;
+    mapping(bytes32 pool => Payout) internal _payouts;
+    mapping(bytes32 reportId => ReportStatus) internal _reports;
+    mapping(bytes32 reportId => mapping(uint256 position => uint256 bps)) internal _excused;
+    /// @dev The day of an aggregator's latest result, to within a week.
+    mapping(address aggregator => uint256 day) internal _activeOn;
+
+    uint256 internal transient _gasPaidBack;
+    address internal transient _nextInitiator;
+    address internal transient _nextPayer;
+    /// @dev The execution whose escrow must still pay for the running call.
+    bytes32 internal transient _timingOut;
+
+    modifier onlyMachine() {
+        if (msg.sender != address(machine)) revert OnlyMachine(address(machine), msg.sender);
+        _;
+    }
+
+    /// @param machine_ The address of the state machine's proxy.
+    constructor(address machine_) {
+        if (machine_ == address(0)) revert ZeroAddress();
+        machine = IWorkflowStateMachine(machine_);
+    }
+
+    // ── Accounts ─────────────────────────────────────────────────────────────────────────────────────
+
+    function _today() internal view returns (uint24) {
+        return uint24(block.timestamp / 1 days);
+    }
+
+    function _current() internal view returns (Terms storage) {
+        return _terms[_shared.lastTermsId];
+    }
+
+    function _spentToday(Account storage account) internal view returns (uint256) {
+        return account.day == _today() ? account.spent : 0;
+    }
+
+    function _budgetLeft(address payer) internal view returns (uint256) {
+        return Math.saturatingSub(_budgets[payer], _spentToday(_accounts[payer]));
+    }
+
+    function _countSpending(Account storage account, uint256 amount) internal {
+        (account.spent, account.day) = (uint80(Math.min(_spentToday(account) + amount, type(uint80).max)), _today());
+    }
+
+    function _spend(address payer, uint256 amount) internal {
+        Account storage account = _accounts[payer];
+        account.balance -= uint88(amount);
+        _countSpending(account, amount);
+    }
+
+    function _credit(address recipient, uint256 amount) internal {
+        if (amount == 0) return;
+        _accounts[recipient].balance += amount.toUint88();
+        emit Credited(ETHER, recipient, amount);
+    }
+
+    /// @dev Sends ether to an account without code, and credits any other. It runs no code and cannot fail.
+    function _give(address recipient, uint256 amount) internal {
+        if (amount == 0) return;
+        if (recipient.code.length != 0 || !_trySend(recipient, amount, 0)) return _credit(recipient, amount);
+        emit Credited(ETHER, recipient, amount);
+        emit Withdrawn(ETHER, recipient, recipient, amount);
+    }
+
+    function _trySend(address recipient, uint256 amount, uint256 gasLimit) internal returns (bool success) {
+        assembly ("memory-safe") {
+            success := call(gasLimit, recipient, amount, 0, 0, 0, 0)
+        }
+    }
+
+    // ── Escrows ──────────────────────────────────────────────────────────────────────────────────────
+
+    function _requireEscrow(bytes32 executionId) internal view returns (Escrow storage escrow) {
+        escrow = _escrows[executionId];
+        if (escrow.termsId == 0) revert UnknownEscrow(executionId);
+    }
+
+    function _payerOf(bytes32 executionId) internal view returns (address) {
+        uint32 id = _escrows[executionId].payerId;
+        return id == 0 ? _purchases[executionId].initiator : _payers[id];
+    }
+
+    /// @dev Takes up to `amount` from the escrow's gas, and then from the payer's balance within its budget.
+    function _takeGas(Escrow storage escrow, uint256 amount) internal returns (uint256 taken) {
+        taken = Math.min(amount, escrow.gas);
+        escrow.gas -= uint64(taken);
+        if (escrow.payerId == 0) return taken;
+        address payer = _payers[escrow.payerId];
+        _countSpending(_accounts[payer], taken);
+        if (taken == amount) return taken;
+        uint256 more = Math.min(amount - taken, Math.min(_accounts[payer].balance, _budgetLeft(payer)));
+        _spend(payer, more);
+        return taken + more;
+    }
+
+    /// @dev Moves fees into a table's pool, and returns the amount. Never reverts, so that no result depends on it.
+    /// @param earlier The part of `wanted` for ticks before today, which does not count against today's budget.
+    function _chargeFees(bytes32 executionId, Table memory table, uint256 wanted, uint256 earlier)
+        internal
+        returns (uint256 fees)
+    {
+        Escrow storage escrow = _escrows[executionId];
+        Pool storage pool = _openPool(table);
+        fees = Math.min(Math.min(wanted, escrow.fees), _roomIn(pool));
+        uint256 rebate = Math.min(fees, _shared.rebate);
+        if (rebate != 0) {
+            _shared.rebate -= uint96(rebate);
+            emit Rebated(executionId, rebate);
+        }
+        escrow.fees -= uint72(fees - rebate);
+        if (escrow.payerId != 0) {
+            _countSpending(_accounts[_payers[escrow.payerId]], Math.saturatingSub(fees - rebate, earlier));
+        }
+        (uint256 toAggregators, uint256 toProtocol) = _split(escrow, fees);
+        pool.operators += uint72(fees - toAggregators - toProtocol);
+        pool.aggregators += uint72(toAggregators);
+        pool.protocol += uint72(toProtocol);
+    }
+
+    /// @dev Aggregators decide when to renew a stream, so they get no share of a renewal.
+    function _split(Escrow storage escrow, uint256 fees) internal view returns (uint256 aggregators, uint256 protocol) {
+        aggregators = escrow.flags & RENEWAL != 0 ? 0 : fees * AGGREGATORS_BPS / BPS;
+        protocol = fees * _terms[escrow.termsId].protocolBps / BPS;
+    }
+
+    /// @dev Keeps an escrow for at least one more window.
+    function _hold(bytes32 executionId) internal {
+        Escrow storage escrow = _escrows[executionId];
+        Hold storage hold = _holds[executionId];
+        escrow.flags |= HELD;
+        hold.until = uint32(block.timestamp + _terms[escrow.termsId].window);
+        if (escrow.flags & ENDED != 0) emit RefundPending(executionId, hold.until);
+    }
+
+    function _returnEscrow(bytes32 executionId) internal {
+        Escrow storage escrow = _escrows[executionId];
+        uint256 amount = uint256(escrow.fees) + escrow.gas;
+        (escrow.fees, escrow.gas) = (0, 0);
+        address payer = _payerOf(executionId);
+        emit EscrowReturned(executionId, payer, amount);
+        if (escrow.payerId == 0) _give(payer, amount);
+        else _accounts[payer].balance += uint88(amount);
+    }
+
+    // ── Pools and streams ────────────────────────────────────────────────────────────────────────────
+
+    function _keyOf(Table memory table) internal pure returns (bytes32) {
+        return keccak256(abi.encode(table));
+    }
+
+    function _totalOf(Pool memory pool) internal pure returns (uint256) {
+        return uint256(pool.operators) + pool.aggregators + pool.protocol;
+    }
+
+    function _roomIn(Pool storage pool) internal view returns (uint256) {
+        return type(uint72).max - _totalOf(pool);
+    }
+
+    function _openPool(Table memory table) private returns (Pool storage pool) {
+        bytes32 key = _keyOf(table);
+        pool = _pools[key];
+        if (_totalOf(pool) != 0) return pool;
+        pool.sinceDay = uint16(_today());
+        emit PoolOpened(key, table);
+    }
+
+    function _tickPrice(Terms storage terms, uint256 interval) internal view returns (uint256) {
+        return terms.tickFee + terms.secondFee * interval;
+    }
+
+    /// @dev Returns the number of an attempt's ticks that were due at or before `time`.
+    function _dueTicks(uint256 startedAt, uint256 deadline, uint256 interval, uint256 time)
+        internal
+        pure
+        returns (uint256)
+    {
+        return Math.ceilDiv(Math.saturatingSub(Math.min(time + 1, deadline), startedAt), interval);
+    }
+
+    function _lastSecondOfYesterday() internal view returns (uint256) {
+        return uint256(_today()) * 1 days - 1;
+    }
+
+    // ── Load ─────────────────────────────────────────────────────────────────────────────────────────
+
+    function _setLoad(uint256 total) internal {
+        Load memory load = _currentLoad();
+        (load.total, load.current) = (total.toUint80(), uint72(Math.min(total, load.current)));
+        _load = load;
+    }
+
+    /// @dev Returns the load, rolled forward to the current period. The total has not changed since it was stored.
+    function _currentLoad() internal view returns (Load memory load) {
+        load = _load;
+        uint32 period = uint32(block.timestamp / LOAD_PERIOD);
+        if (period == load.period) return load;
+        uint72 since = uint72(Math.min(load.total, type(uint72).max));
+        return Load(load.total, period, since, period == load.period + 1 ? load.current : since);
+    }
+
+    // ── Senders ──────────────────────────────────────────────────────────────────────────────────────
+
+    /// @dev Returns an account's position in the list of aggregators, from 1, or zero if it is not listed.
+    function _positionOf(address account) internal view returns (uint256) {
+        address[] memory aggregators = machine.aggregators();
+        for (uint256 i = 0; i < aggregators.length; ++i) {
+            if (aggregators[i] == account) return i + 1;
+        }
+        return 0;
+    }
+
+    /// @dev Only a plain account has certainly paid intrinsic gas and calldata for this one call.
+    /// @param calldataGas A lower bound on the gas of the calldata, beyond a selector and a hash.
+    function _startMeasuring(uint256 calldataGas) internal view returns (uint256) {
+        bool isDirect = msg.sender == tx.origin && msg.sender.code.length == 0;
+        return gasleft() + (isDirect ? GasPayments.TRANSACTION_GAS + calldataGas : 0);
+    }
+
+    /// @dev The result is at least 1 wei, so that a gas estimate at a price of zero includes the payment.
+    function _costSince(uint256 gasAtStart, Terms storage terms) internal view returns (uint256) {
+        return Math.max((gasAtStart - gasleft() + PAYMENT_GAS) * GasPrices.refunded(terms.maxGasPrice), 1);
+    }
+}

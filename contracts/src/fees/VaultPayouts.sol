@@ -1,0 +1,288 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
+
+import {IKeyRegistrar} from "../interfaces/IKeyRegistrar.sol";
+import {GasPrices} from "../libraries/GasPrices.sol";
+import {TablePages} from "../libraries/TablePages.sol";
+import {VaultLedger} from "./VaultLedger.sol";
+
+/// @title The module of AtCostVault that pays a table's earnings to its operators, the aggregators and the AVS
+/// @notice Operators share by stake. The aggregator that sends a payout reports who was absent, and their shares are
+/// withheld. Any aggregator can lower an absence, so the lowest report wins. Forfeited shares pay the next fees.
+/// @dev Runs by `delegatecall` from the vault.
+contract VaultPayouts is VaultLedger {
+    /// @dev The days from a pool's first earnings until an aggregator, and until anyone, may pay it.
+    uint256 private constant PAYOUT_DAYS = 7;
+    uint256 private constant PUBLIC_DAYS = 35;
+    /// @dev An aggregator shares in a payout if it has submitted a result within about this many days.
+    uint256 private constant ACTIVE_DAYS = 42;
+    uint256 private constant CORRECTION_TIME = 3 days;
+    /// @dev Lower bounds on a payout's gas, which all recipients bear in proportion. The aggregators bear the rest, so
+    /// they cannot gain from a payout.
+    uint256 private constant BASE_GAS = 80_000;
+    uint256 private constant OPERATOR_GAS = 20_000;
+    /// @dev A lower bound on the calldata gas of a BN254 table's entry.
+    uint256 private constant ENTRY_CALLDATA_GAS = 1_500;
+    /// @dev The gas for a recipient's code. It is enough for a multisig behind a proxy.
+    uint256 private constant RECIPIENT_GAS = 40_000;
+    /// @dev Covers RECIPIENT_GAS and the transfer itself, so that a sender cannot make a payment fail.
+    uint256 private constant TRANSFER_GAS = 100_000;
+
+    IKeyRegistrar private immutable KEY_REGISTRAR;
+
+    /// @param keyRegistrar_ EigenLayer's KeyRegistrar, or its stand-in on a local network.
+    constructor(address machine_, address keyRegistrar_) VaultLedger(machine_) {
+        if (keyRegistrar_ == address(0)) revert ZeroAddress();
+        KEY_REGISTRAR = IKeyRegistrar(keyRegistrar_);
+    }
+
+    /// @notice Sets a table's earnings aside for the next payout. Only a table whose streams end all the time needs this
+    /// call, because a payout must wait until their recounts are over.
+    /// Requirements: as for `payOut`; no other earnings are set aside (PayoutNotDue).
+    function seal(Table calldata table) external nonReentrant {
+        bytes32 key = _keyOf(table);
+        if (_payouts[key].pool.sinceDay != 0) revert PayoutNotDue(0);
+        Pool memory pool = _takePool(key);
+        _admit(pool, false);
+        _payouts[key].pool = pool;
+    }
+
+    /// @notice Pays a table's earnings to one page of its operators, and with the last page to the aggregators and the
+    /// AVS. A recipient that rejects ether gets a credit. The earnings pay for a listed aggregator's gas.
+    /// Requirements: the first earnings are 7 days old, and none can still be recounted (PayoutNotDue); the caller is a
+    /// listed aggregator, or reports no absence and they are 35 days old (NotAnAggregator); the page is the table's next
+    /// (OtherPage); an aggregator's gas takes at most half of the earnings (PoolTooSmall).
+    function payOut(Table calldata table, Page calldata page) external nonReentrant {
+        uint256 gasAtStart = _startMeasuring(page.infos.length * ENTRY_CALLDATA_GAS);
+        bytes32 key = _keyOf(table);
+        Payout memory payout = _payouts[key];
+        bool isStored = payout.pool.sinceDay != 0;
+        if (!isStored) payout.pool = _takePool(key);
+        uint256 heldUntil = uint256(payout.pool.heldUntilHour) * 1 hours;
+        if (block.timestamp < heldUntil) revert PayoutNotDue(heldUntil);
+        bool isAggregator = _admit(payout.pool, page.missedBps.length != 0);
+        if (page.first != payout.nextOperator) revert OtherPage(payout.nextOperator);
+        TablePages.Members memory members = TablePages.read(machine, KEY_REGISTRAR, table, page);
+        if (page.first == 0 && isAggregator) _setAsideGas(payout.pool, members.tableSize);
+
+        // The payout is stored before any recipient's code runs, so that nothing can take from it twice.
+        uint256[] memory shares = _sharesOf(payout, members);
+        if (payout.nextOperator < members.tableSize) _payouts[key] = payout;
+        else if (isStored) delete _payouts[key];
+        _payOperators(key, payout.pool.sinceDay, page, members.operators, shares);
+        if (payout.nextOperator >= members.tableSize) return _finish(key, payout, isAggregator ? gasAtStart : 0);
+        if (!isAggregator) return;
+        uint256 cost = Math.min(_sendersPart(gasAtStart), payout.pool.aggregators);
+        _payouts[key].pool.aggregators -= uint72(cost);
+        _give(msg.sender, cost);
+    }
+
+    /// @notice Lowers reported absences, and pays the operators the difference. Only a listed aggregator may call this
+    /// function, within three days of the report. It is not reimbursed.
+    /// @param missedBps One number for each absence. A number that is not lower than the current one has no effect.
+    function correct(AbsenceReport calldata report, uint16[] calldata missedBps) external nonReentrant {
+        if (_positionOf(msg.sender) == 0) revert NotAnAggregator(msg.sender);
+        bytes32 id = keccak256(abi.encode(report));
+        if (_reports[id] != ReportStatus.OPEN || block.timestamp >= report.until) revert ReportNotOpen(id);
+        if (missedBps.length != report.absences.length) revert NothingReleased();
+        uint256 released = 0;
+        for (uint256 i = 0; i < missedBps.length; ++i) {
+            released += _excuse(id, report, i, missedBps[i]);
+        }
+        if (released == 0) revert NothingReleased();
+        emit AbsencesCorrected(id, msg.sender, released);
+    }
+
+    /// @notice Uses a report's withheld shares to pay the next fees, once nobody can correct it. A listed aggregator is
+    /// reimbursed from the shares.
+    function forfeit(AbsenceReport calldata report) external nonReentrant {
+        uint256 gasAtStart = _startMeasuring(0);
+        bytes32 id = keccak256(abi.encode(report));
+        if (_reports[id] != ReportStatus.OPEN || block.timestamp < report.until) revert ReportNotOpen(id);
+        _reports[id] = ReportStatus.FORFEITED;
+        uint256 amount = 0;
+        for (uint256 i = 0; i < report.absences.length; ++i) {
+            amount += _withheld(report.absences[i].share, report.absences[i].missedBps - _excused[id][i]);
+        }
+        emit SharesForfeited(id, amount);
+        uint256 cost = _positionOf(msg.sender) == 0 ? 0 : Math.min(amount, _costSince(gasAtStart, _current()));
+        _shared.rebate += uint96(amount - cost);
+        _give(msg.sender, cost);
+    }
+
+    // ── Views ────────────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Returns a table's unpaid earnings.
+    /// @return open The earnings that still grow.
+    /// @return setAside The earnings of a payout that has been sealed or begun. All zero if there is none.
+    /// @return nextOperator The first operator of that payout's next page.
+    /// @return paid The part of `setAside.operators` that earlier pages have paid or withheld.
+    function earningsOf(Table calldata table)
+        external
+        view
+        returns (Pool memory open, Pool memory setAside, uint32 nextOperator, uint256 paid)
+    {
+        Payout storage payout = _payouts[_keyOf(table)];
+        return (_pools[_keyOf(table)], payout.pool, payout.nextOperator, payout.paid);
+    }
+
+    /// @notice Returns whether a report's shares are still withheld, and its absences after all corrections.
+    function absencesOf(AbsenceReport calldata report) external view returns (bool isOpen, uint16[] memory missedBps) {
+        bytes32 id = keccak256(abi.encode(report));
+        (isOpen, missedBps) = (_reports[id] == ReportStatus.OPEN, new uint16[](report.absences.length));
+        for (uint256 i = 0; i < missedBps.length; ++i) {
+            missedBps[i] = uint16(report.absences[i].missedBps - _excused[id][i]);
+        }
+    }
+
+    /// @notice Returns what the next payout adds for the aggregators, and the forfeited shares that will pay fees.
+    function sharedFunds() external view returns (uint256 aggregators, uint256 rebate) {
+        return (_shared.aggregators, _shared.rebate);
+    }
+
+    /// @notice Returns the key registrar, which maps signing keys to operators.
+    function keyRegistrar() external view returns (address) {
+        return address(KEY_REGISTRAR);
+    }
+
+    // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    /// @dev The pool keeps its day, so that its slot is not cleared and paid for again.
+    function _takePool(bytes32 key) private returns (Pool memory pool) {
+        pool = _pools[key];
+        if (_totalOf(pool) == 0) revert PayoutNotDue(0);
+        if (_today() < pool.sinceDay + PAYOUT_DAYS) revert PayoutNotDue((pool.sinceDay + PAYOUT_DAYS) * 1 days);
+        _pools[key] = Pool(0, 0, 0, 0, pool.sinceDay);
+        emit PoolSealed(key, pool);
+    }
+
+    function _admit(Pool memory pool, bool reportsAbsences) private view returns (bool isAggregator) {
+        isAggregator = _positionOf(msg.sender) != 0;
+        if (!isAggregator && (reportsAbsences || _today() < pool.sinceDay + PUBLIC_DAYS)) {
+            revert NotAnAggregator(msg.sender);
+        }
+    }
+
+    /// @dev Moves the operators' and the AVS's part of the gas to the aggregators, who advance all of it.
+    function _setAsideGas(Pool memory pool, uint256 tableSize) private view {
+        uint256 total = _totalOf(pool);
+        uint256 cost = (BASE_GAS + OPERATOR_GAS * tableSize) * GasPrices.refunded(_current().maxGasPrice);
+        if (total == 0) return;
+        if (2 * cost > total) revert PoolTooSmall(total, cost);
+        (uint72 operators, uint72 protocol) =
+            (uint72(pool.operators * cost / total), uint72(pool.protocol * cost / total));
+        pool.operators -= operators;
+        pool.protocol -= protocol;
+        pool.aggregators += operators + protocol;
+    }
+
+    /// @dev Advances the payout past the page. A faulty table can take no more than its own earnings.
+    function _sharesOf(Payout memory payout, TablePages.Members memory members)
+        private
+        pure
+        returns (uint256[] memory shares)
+    {
+        shares = new uint256[](members.weights.length);
+        for (uint256 i = 0; i < shares.length; ++i) {
+            uint256 weight = Math.min(members.weights[i], members.totalWeight);
+            uint256 share = Math.mulDiv(payout.pool.operators, weight, members.totalWeight);
+            shares[i] = Math.min(share, payout.pool.operators - payout.paid);
+            payout.paid += uint72(shares[i]);
+        }
+        payout.nextOperator += uint32(shares.length);
+    }
+
+    function _payOperators(
+        bytes32 key,
+        uint16 sinceDay,
+        Page calldata page,
+        address[] memory operators,
+        uint256[] memory shares
+    ) private {
+        Absence[] memory absences = new Absence[](page.missedBps.length);
+        uint256 absent = 0;
+        for (uint256 i = 0; i < shares.length; ++i) {
+            if (operators[i] == address(0)) {
+                _shared.rebate += uint96(shares[i]);
+                continue;
+            }
+            uint16 missed = page.missedBps.length == 0 ? 0 : uint16(Math.min(page.missedBps[i], BPS));
+            if (_withheld(shares[i], missed) != 0) {
+                absences[absent++] = Absence(page.first + uint32(i), operators[i], uint72(shares[i]), missed);
+            }
+            _payShare(key, operators[i], shares[i] - _withheld(shares[i], missed));
+        }
+        if (absent == 0) return;
+        assembly ("memory-safe") {
+            mstore(absences, absent)
+        }
+        _report(AbsenceReport(key, sinceDay, uint32(block.timestamp + CORRECTION_TIME), msg.sender, absences));
+    }
+
+    function _report(AbsenceReport memory report) private {
+        bytes32 id = keccak256(abi.encode(report));
+        _reports[id] = ReportStatus.OPEN;
+        emit AbsencesReported(report.pool, id, report);
+    }
+
+    function _excuse(bytes32 id, AbsenceReport calldata report, uint256 position, uint256 missedBps)
+        private
+        returns (uint256 released)
+    {
+        Absence calldata absence = report.absences[position];
+        uint256 before = absence.missedBps - _excused[id][position];
+        if (missedBps >= before) return 0;
+        _excused[id][position] = absence.missedBps - missedBps;
+        released = _withheld(absence.share, before) - _withheld(absence.share, missedBps);
+        _payShare(report.pool, absence.operator, released);
+    }
+
+    function _withheld(uint256 share, uint256 missedBps) private pure returns (uint256) {
+        return share * missedBps / BPS;
+    }
+
+    /// @param gasAtStart Zero if the caller is not reimbursed.
+    function _finish(bytes32 key, Payout memory payout, uint256 gasAtStart) private {
+        uint256 amount = uint256(payout.pool.aggregators) + (payout.pool.operators - payout.paid) + _shared.aggregators;
+        _shared.aggregators = 0;
+        emit PoolPaid(key, payout.pool.sinceDay);
+        _payShare(key, _current().protocolRecipient, payout.pool.protocol);
+        address[] memory active = _activeAggregators();
+        uint256 cost = gasAtStart == 0 ? 0 : Math.min(amount, _sendersPart(gasAtStart));
+        uint256 share = active.length == 0 ? 0 : (amount - cost) / active.length;
+        // What does not divide evenly waits for the next payout.
+        _shared.aggregators += uint96(amount - cost - share * active.length);
+        _give(msg.sender, cost);
+        for (uint256 i = 0; i < active.length; ++i) {
+            _payShare(key, active[i], share);
+        }
+    }
+
+    /// @dev Recipients' code may have earned storage refunds, so the sender gets four fifths of the measured gas.
+    function _sendersPart(uint256 gasAtStart) private view returns (uint256 cost) {
+        cost = _costSince(gasAtStart, _current());
+        return cost - cost / REFUND_QUOTIENT;
+    }
+
+    /// @dev Returns the listed aggregators with a recent result, or all of them if none has one.
+    function _activeAggregators() private view returns (address[] memory active) {
+        active = machine.aggregators();
+        uint256 count = 0;
+        for (uint256 i = 0; i < active.length; ++i) {
+            if (_activeOn[active[i]] + ACTIVE_DAYS >= _today()) active[count++] = active[i];
+        }
+        if (count == 0) return active;
+        assembly ("memory-safe") {
+            mstore(active, count)
+        }
+    }
+
+    function _payShare(bytes32 key, address recipient, uint256 amount) private {
+        if (amount == 0) return;
+        emit SharePaid(key, recipient, amount);
+        if (gasleft() < TRANSFER_GAS) revert TooLittleGasForPayout(TRANSFER_GAS, gasleft());
+        if (!_trySend(recipient, amount, RECIPIENT_GAS)) _credit(recipient, amount);
+    }
+}

@@ -1,0 +1,281 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
+
+import {IStreamMeter} from "../interfaces/IStreamMeter.sol";
+import {IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+import {Certificates} from "../libraries/Certificates.sol";
+import {MinimalProofs} from "../libraries/MinimalProofs.sol";
+import {TickCertificates} from "../libraries/TickCertificates.sol";
+import {VaultLedger} from "./VaultLedger.sol";
+
+/// @title The module of AtCostVault for executions that time out, are cancelled or lose ticks
+/// @notice A stream's result pays for every tick that was due, and a stream without a result pays for none. A recount
+/// changes the charge to the ticks that were certified. Certificates prove a lower bound, so the highest count wins.
+/// @dev Runs by `delegatecall` from the vault.
+contract VaultRecounts is VaultLedger {
+    /// @notice The charge of one attempt of a stream that has ended.
+    /// @param ticks The ticks that are charged now.
+    /// @param dueTicks The most ticks that can be charged.
+    /// @param tickPrice The wei for each tick.
+    /// @param lowerUntil The time before which the charge can be lowered, or zero if it can only be raised.
+    /// @param earlierTicks The ticks that were due before today.
+    /// @param isRecounted True once a recount has set `ticks`.
+    struct Charge {
+        uint256 ticks;
+        uint256 dueTicks;
+        uint256 tickPrice;
+        uint256 lowerUntil;
+        uint256 earlierTicks;
+        bool isRecounted;
+    }
+
+    /// @dev Ticks that are due up to this many seconds after an execution's end are charged if they were certified,
+    /// because nodes learn of a cancellation only after its block.
+    uint256 private constant NOTICE = 30;
+    uint256 private constant MAX_TICKS = 8;
+    /// @dev A lower bound on the calldata gas of one signed tick.
+    uint256 private constant TICK_CALLDATA_GAS = 3_000;
+
+    constructor(address machine_) VaultLedger(machine_) {}
+
+    /// @notice Times out a phase through the state machine, and reimburses a listed aggregator at the payer's expense.
+    /// Requirements: the execution paid this vault (UnknownEscrow); those of `checkPhaseTimeout`.
+    function timeOut(bytes32 executionId, uint32 phaseIndex) external nonReentrant {
+        uint256 gasAtStart = _startMeasuring(0);
+        Escrow storage escrow = _requireEscrow(executionId);
+        _timingOut = executionId;
+        machine.checkPhaseTimeout(executionId, phaseIndex);
+        _timingOut = 0;
+        if (_positionOf(msg.sender) != 0) _reimburse(executionId, gasAtStart);
+        if (escrow.flags & (ENDED | HELD) == ENDED) _returnEscrow(executionId);
+    }
+
+    /// @notice Changes a stream's charge to the number of ticks that the certificates prove. Anyone may raise the charge
+    /// until the refund. A listed aggregator may lower it once, within the window after the stream's result.
+    /// @dev An aggregator is reimbursed once for each stream, if the recount moves more than it costs or corrects
+    /// another. A recount that lowers the charge is reimbursed from the refund, and only if nobody corrects it.
+    /// Requirements: the attempt has ended (StreamNotOver); the ticks are certified (TickNotCertified), ordered
+    /// (TicksOutOfOrder) and change the charge (NothingToRecount).
+    /// @param ticks The last certified tick, preceded by the ticks on both sides of each restart of the count. Empty if
+    /// no tick was certified.
+    function recount(IStreamMeter.StreamId calldata id, IStreamMeter.SignedTick[] calldata ticks)
+        external
+        nonReentrant
+    {
+        uint256 gasAtStart = _startMeasuring(ticks.length * TICK_CALLDATA_GAS);
+        Types.PhaseView memory phase = machine.getPhase(id.executionId, id.phaseIndex);
+        Charge memory charge = _chargeOf(id, phase);
+        if (id.attempt != phase.attempt && ticks.length != 0) _useTableOf(ticks[0], phase);
+        uint256 counted = Math.min(_certified(id, phase, ticks), charge.dueTicks);
+        Count storage count = _counts[keccak256(abi.encode(id))];
+        (count.ticks, count.exists) = (uint32(counted), true);
+        Table memory table = Table(phase.avs, phase.operatorSetId, phase.referenceTimestamp, phase.curve);
+        if (counted > charge.ticks) _raise(id, table, charge, counted, gasAtStart);
+        else _lower(id, table, charge, counted, gasAtStart);
+    }
+
+    /// @notice Returns the rest of an execution's lock to its payer, after the time for recounts. A listed aggregator is
+    /// reimbursed from the amount.
+    /// Requirements: a refund is pending and due (RefundNotDue).
+    function refund(bytes32 executionId) external nonReentrant {
+        uint256 gasAtStart = _startMeasuring(0);
+        uint256 dueAt = refundDueAt(executionId);
+        if (dueAt == 0 || block.timestamp < dueAt) revert RefundNotDue(dueAt);
+        Escrow storage escrow = _escrows[executionId];
+        Hold storage hold = _holds[executionId];
+        escrow.flags &= ~HELD;
+        uint256 owed = uint256(hold.owedGwei) * 1 gwei;
+        if (owed != 0) {
+            hold.owedGwei = 0;
+            _payFromRefund(executionId, hold.recounter, owed);
+        }
+        if (_positionOf(msg.sender) != 0) {
+            _payFromRefund(executionId, msg.sender, _costSince(gasAtStart, _terms[escrow.termsId]));
+        }
+        _returnEscrow(executionId);
+    }
+
+    // ── Views ────────────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Returns the charge of a stream's attempt. Reverts with StreamNotOver while it ticks.
+    function chargeOf(IStreamMeter.StreamId calldata id) external view returns (Charge memory) {
+        return _chargeOf(id, machine.getPhase(id.executionId, id.phaseIndex));
+    }
+
+    /// @notice Returns the time from which `refund` can be called, or zero if no refund is pending.
+    function refundDueAt(bytes32 executionId) public view returns (uint256) {
+        return _escrows[executionId].flags & (ENDED | HELD) == ENDED | HELD ? _holds[executionId].until : 0;
+    }
+
+    // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    function _chargeOf(IStreamMeter.StreamId calldata id, Types.PhaseView memory phase)
+        private
+        view
+        returns (Charge memory charge)
+    {
+        Escrow storage escrow = _requireEscrow(id.executionId);
+        Stream memory stream = _streams[phase.workflowId][id.phaseIndex];
+        if (stream.interval == 0 || id.attempt == 0 || id.attempt > phase.attempt || phase.startedAt == 0) {
+            revert StreamNotOver(id.phaseIndex, id.attempt);
+        }
+        charge.tickPrice = _tickPrice(_terms[escrow.termsId], stream.interval);
+        if (id.attempt < phase.attempt) {
+            // The attempt ran for its whole timeout, until shortly before the latest one started.
+            charge.dueTicks = Math.ceilDiv(stream.timeout, stream.interval);
+            uint256 today = Math.saturatingSub(phase.startedAt, _lastSecondOfYesterday()) / stream.interval;
+            charge.earlierTicks = Math.saturatingSub(charge.dueTicks, today);
+        } else {
+            uint256 resultAt = stream.isOnly ? escrow.resultAt : _resultTimes[id.executionId][id.phaseIndex];
+            uint256 end = resultAt != 0 ? resultAt : _endWithoutResult(id, phase);
+            charge.dueTicks = _dueTicks(phase.startedAt, phase.deadline, stream.interval, end);
+            end = Math.min(end, _lastSecondOfYesterday());
+            charge.earlierTicks = _dueTicks(phase.startedAt, phase.deadline, stream.interval, end);
+            if (resultAt != 0) {
+                (charge.ticks, charge.lowerUntil) = (charge.dueTicks, resultAt + _terms[escrow.termsId].window);
+            }
+        }
+        Count storage count = _counts[keccak256(abi.encode(id))];
+        if (count.exists) (charge.ticks, charge.lowerUntil, charge.isRecounted) = (count.ticks, 0, true);
+    }
+
+    function _endWithoutResult(IStreamMeter.StreamId calldata id, Types.PhaseView memory phase)
+        private
+        view
+        returns (uint256)
+    {
+        uint256 endedAt = _holds[id.executionId].endedAt;
+        if (endedAt != 0) return Math.min(block.timestamp, endedAt + NOTICE);
+        if (block.timestamp <= phase.deadline) revert StreamNotOver(id.phaseIndex, id.attempt);
+        return phase.deadline;
+    }
+
+    /// @dev The state machine forgets an earlier attempt's table, so the certificate names it. The verifier rejects a
+    /// stale table, and a quorum of any other gains at most the ticks that were due.
+    function _useTableOf(IStreamMeter.SignedTick calldata signed, Types.PhaseView memory phase) private pure {
+        (uint32 referenceTimestamp,) = Certificates.header(signed.certificate);
+        if (referenceTimestamp > phase.referenceTimestamp) revert IStreamMeter.TickNotCertified(signed.tick);
+        phase.referenceTimestamp = referenceTimestamp;
+    }
+
+    /// @dev Operators keep the count in memory, so it starts again if most of them restart at once. A count that has
+    /// fallen by less than half only lags behind.
+    function _certified(
+        IStreamMeter.StreamId calldata id,
+        Types.PhaseView memory phase,
+        IStreamMeter.SignedTick[] calldata ticks
+    ) private returns (uint256 total) {
+        if (ticks.length > MAX_TICKS) revert TicksOutOfOrder();
+        uint256[2] memory last; // the previous tick and its count
+        for (uint256 i = 0; i < ticks.length; ++i) {
+            if (ticks[i].tick <= last[0]) revert TicksOutOfOrder();
+            uint256 count = TickCertificates.certifiedCount(machine, id, phase, ticks[i]);
+            MinimalProofs.requireCertificate(ticks[i].certificate);
+            if (2 * count <= last[1]) last[1] = 0;
+            total += Math.min(Math.saturatingSub(count, last[1]), ticks[i].tick - last[0]);
+            (last[0], last[1]) = (ticks[i].tick, Math.max(count, last[1]));
+        }
+    }
+
+    function _raise(
+        IStreamMeter.StreamId calldata id,
+        Table memory table,
+        Charge memory charge,
+        uint256 counted,
+        uint256 gasAtStart
+    ) private {
+        uint256 earlier = Math.saturatingSub(charge.earlierTicks, charge.ticks) * charge.tickPrice;
+        uint256 moved = _chargeFees(id.executionId, table, (counted - charge.ticks) * charge.tickPrice, earlier);
+        if (moved == 0) revert NothingToRecount(charge.ticks);
+        emit Recounted(id.executionId, id.phaseIndex, id.attempt, uint32(counted), int256(moved));
+        if (charge.isRecounted) _holds[id.executionId].owedGwei = 0;
+        if (!_takeTurn(id)) return;
+        if (charge.isRecounted || moved >= _costSince(gasAtStart, _terms[_escrows[id.executionId].termsId])) {
+            _reimburse(id.executionId, gasAtStart);
+        }
+    }
+
+    function _lower(
+        IStreamMeter.StreamId calldata id,
+        Table memory table,
+        Charge memory charge,
+        uint256 counted,
+        uint256 gasAtStart
+    ) private {
+        if (counted == charge.ticks || block.timestamp >= charge.lowerUntil) {
+            revert NothingToRecount(charge.ticks);
+        }
+        if (!_takeTurn(id)) revert NotAnAggregator(msg.sender);
+        Escrow storage escrow = _escrows[id.executionId];
+        uint256 moved = _takeBack(escrow, _keyOf(table), (charge.ticks - counted) * charge.tickPrice);
+        _uncountSpending(escrow, Math.min(moved, (charge.ticks - charge.earlierTicks) * charge.tickPrice));
+        emit Recounted(id.executionId, id.phaseIndex, id.attempt, uint32(counted), -int256(moved));
+        _hold(id.executionId);
+        _owe(_holds[id.executionId], Math.min(moved, _costSince(gasAtStart, _terms[escrow.termsId])));
+    }
+
+    /// @dev One recounter is owed for each execution.
+    function _owe(Hold storage hold, uint256 amount) private {
+        if (hold.owedGwei != 0 && hold.recounter != msg.sender) return;
+        hold.recounter = msg.sender;
+        hold.owedGwei = uint32(Math.min(hold.owedGwei + amount / 1 gwei, type(uint32).max));
+    }
+
+    /// @dev Returns true for a listed aggregator's first recount of a stream.
+    function _takeTurn(IStreamMeter.StreamId calldata id) private returns (bool isFirst) {
+        uint256 position = _positionOf(msg.sender);
+        if (position == 0) return false;
+        Count storage count = _counts[keccak256(abi.encode(id))];
+        uint32 bit = uint32(1 << (position - 1));
+        isFirst = count.reimbursed & bit == 0;
+        count.reimbursed |= bit;
+    }
+
+    /// @dev Takes from sealed earnings first. The fees of streams that can still be recounted are then never paid out.
+    function _takeBack(Escrow storage escrow, bytes32 key, uint256 amount) private returns (uint256 taken) {
+        (uint256 aggregators, uint256 protocol) = _split(escrow, amount);
+        uint256[3] memory wanted = [amount - aggregators - protocol, aggregators, protocol];
+        if (_payouts[key].nextOperator == 0) taken = _takeFrom(_payouts[key].pool, wanted);
+        taken += _takeFrom(_pools[key], wanted);
+        escrow.fees += uint72(taken);
+    }
+
+    /// @dev Lowers `wanted` by what it takes.
+    function _takeFrom(Pool storage pool, uint256[3] memory wanted) private returns (uint256 taken) {
+        uint256[3] memory held = [uint256(pool.operators), pool.aggregators, pool.protocol];
+        for (uint256 i = 0; i < held.length; ++i) {
+            uint256 part = Math.min(wanted[i], held[i]);
+            (wanted[i], held[i], taken) = (wanted[i] - part, held[i] - part, taken + part);
+        }
+        (pool.operators, pool.aggregators, pool.protocol) = (uint72(held[0]), uint72(held[1]), uint72(held[2]));
+    }
+
+    function _uncountSpending(Escrow storage escrow, uint256 amount) private {
+        if (escrow.payerId == 0) return;
+        Account storage account = _accounts[_payers[escrow.payerId]];
+        (account.spent, account.day) = (uint80(Math.saturatingSub(_spentToday(account), amount)), _today());
+    }
+
+    function _reimburse(bytes32 executionId, uint256 gasAtStart) private {
+        Escrow storage escrow = _escrows[executionId];
+        // The first write of a slot is the expensive one, so it must precede the measurement.
+        uint256 amount = _takeGas(escrow, 1);
+        amount += _takeGas(escrow, _costSince(gasAtStart, _terms[escrow.termsId]) - 1);
+        emit GasPaid(executionId, msg.sender, amount);
+        _give(msg.sender, amount);
+    }
+
+    /// @dev Pays no more than the refund, so that a refund never costs its payer anything.
+    function _payFromRefund(bytes32 executionId, address recipient, uint256 amount) private {
+        Escrow storage escrow = _escrows[executionId];
+        uint256 fromGas = Math.min(amount, escrow.gas);
+        amount = fromGas + Math.min(amount - fromGas, escrow.fees);
+        escrow.gas -= uint64(fromGas);
+        escrow.fees -= uint72(amount - fromGas);
+        if (escrow.payerId != 0) _countSpending(_accounts[_payers[escrow.payerId]], amount);
+        emit GasPaid(executionId, recipient, amount);
+        _give(recipient, amount);
+    }
+}

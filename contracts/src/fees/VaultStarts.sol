@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
+import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
+
+import {IFeePricer} from "../interfaces/IFeePricer.sol";
+import {IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+import {StreamPlans} from "../libraries/StreamPlans.sol";
+import {VaultLedger} from "./VaultLedger.sol";
+import {VaultTerms} from "./VaultTerms.sol";
+
+/// @title The view by which the vault recognizes a RenewalAccount of any release
+interface IRenewing {
+    function renewedUnder(bytes32 stream, bytes32 operatorSet) external view returns (uint32);
+}
+
+/// @title The module of AtCostVault that prices a start and locks its funds
+/// @notice A start that sends ether pays with it. A start that sends none is paid from a balance: the initiator's own,
+/// or that of the sponsor named in `chargeTo`.
+/// @dev Runs by `delegatecall` from the vault.
+contract VaultStarts is VaultTerms {
+    using SafeCast for uint256;
+
+    /// @param dayFees The phase fees, and the fees of one day's ticks.
+    struct Price {
+        uint256 perPhase;
+        uint256 fees;
+        uint256 dayFees;
+    }
+
+    /// @dev The gas locked for a phase. It covers a result and its margin after the Amsterdam fork.
+    uint256 private constant RESULT_GAS = 1_000_000;
+    /// @dev The gas for the start itself, which a schedule asks for afterwards.
+    uint256 private constant START_GAS = 750_000;
+    uint256 private constant LOWEST_TIP = 0.1 gwei;
+    uint256 private constant PROBE_GAS = 20_000;
+
+    constructor(address machine_) VaultLedger(machine_) {}
+
+    /// @notice Locks an execution's fees and gas. Only the state machine may call this function.
+    /// Requirements: the ether sent covers `quote` (FeeNotPaid), or none is sent and `checkStart` passes.
+    /// @return locked The wei locked, or zero if the vault has no terms yet.
+    function open(bytes32 executionId, bytes32 workflowId, address initiator, uint32 phaseCount, bytes calldata payload)
+        external
+        payable
+        onlyMachine
+        returns (uint256 locked)
+    {
+        if (_shared.lastTermsId == 0) {
+            _credit(initiator, msg.value);
+            return 0;
+        }
+        if (_escrows[executionId].termsId != 0) revert AlreadyOpen(executionId);
+        Plan memory plan = _cachedPlan(workflowId);
+        Price memory price = _priceOf(plan, _perPhase(workflowId, initiator, payload, phaseCount), phaseCount);
+        Escrow memory escrow = _lock(initiator, price, phaseCount);
+        (escrow.fees, escrow.termsId, escrow.streams) = (price.fees.toUint72(), _shared.lastTermsId, plan.streams);
+        if (plan.streams == phaseCount && _isRenewal(initiator)) escrow.flags |= RENEWAL;
+        if (_current().pricer != address(0)) {
+            escrow.flags |= PRICED;
+            _setLoad(_load.total + price.perPhase * phaseCount);
+        }
+        if (escrow.payerId == 0 || escrow.flags & PRICED != 0) {
+            _purchases[executionId] = Purchase(initiator, uint72(price.perPhase), uint8(phaseCount));
+        }
+        _escrows[executionId] = escrow;
+        locked = price.fees + escrow.gas;
+        emit Locked(executionId, _payerOf(executionId), locked);
+    }
+
+    /// @notice Returns the ether that a start must send, unless a balance pays for it. The price does not depend on the
+    /// base fee. Whatever the start sends beyond its fees is its limit for gas, and the unused part returns.
+    /// @return token Zero, for ether.
+    function quote(bytes32 workflowId, address initiator, bytes calldata payload, uint32 phaseCount)
+        external
+        view
+        returns (address token, uint256 total)
+    {
+        Price memory price =
+            _priceOf(_planOf(workflowId), _perPhase(workflowId, initiator, payload, phaseCount), phaseCount);
+        return (ETHER, price.fees + uint256(_current().gasDeposit) * phaseCount);
+    }
+
+    /// @notice Returns what a start would lock from the payer's balance at this base fee, or reverts as the start would.
+    /// Requirements: the balance covers the lock and the start's gas (BalanceTooLow); the rest of today's budget covers
+    /// the execution's gas (BudgetSpent); the budget covers a day of all running executions (TooManyRunning).
+    /// @param baseFee A parameter, because simulations may run at a base fee of zero.
+    function checkStart(
+        address payer,
+        bytes32 workflowId,
+        address initiator,
+        bytes calldata payload,
+        uint32 phaseCount,
+        uint256 baseFee
+    ) external view returns (uint256 locked) {
+        uint256 perPhase = _perPhase(workflowId, initiator, payload, phaseCount);
+        Price memory price = _priceOf(_planOf(workflowId), perPhase, phaseCount);
+        (locked,) = _check(payer, price, phaseCount, baseFee);
+        locked += price.fees;
+    }
+
+    // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    function _lock(address initiator, Price memory price, uint256 phaseCount) private returns (Escrow memory escrow) {
+        address payer = _nextInitiator == initiator ? _nextPayer : initiator;
+        _nextInitiator = address(0);
+        Account storage account = _accounts[msg.value == 0 ? payer : initiator];
+        if (msg.value == 0 && (payer != initiator || _budgets[payer] != 0)) {
+            (uint256 gas, uint256 running) = _check(payer, price, phaseCount, block.basefee);
+            account.balance -= uint88(price.fees + gas);
+            account.running += uint32(running);
+            (escrow.gas, escrow.running, escrow.payerId) = (gas.toUint64(), running.toUint24(), account.id);
+            return escrow;
+        }
+        uint256 due = price.fees + _current().gasDeposit * phaseCount;
+        if (msg.value < due) revert FeeNotPaid(due, msg.value);
+        escrow.gas = uint64(Math.min(msg.value - price.fees, type(uint64).max));
+        _credit(initiator, msg.value - price.fees - escrow.gas);
+        // A contract's refund is a credit. Its slot is created here, so that no result's sender pays for it.
+        if (initiator.code.length != 0 && account.day == 0) account.day = _today();
+    }
+
+    /// @dev A lock is not spending. The budget bounds concurrent locks separately, because running executions are paid
+    /// for even when the budget is spent.
+    function _check(address payer, Price memory price, uint256 phaseCount, uint256 baseFee)
+        private
+        view
+        returns (uint256 gas, uint256 running)
+    {
+        Account storage account = _accounts[payer];
+        uint256 gasPrice = Math.min(2 * baseFee + LOWEST_TIP, _current().maxGasPrice);
+        gas = phaseCount * RESULT_GAS * gasPrice;
+        uint256 needed = price.fees + gas + START_GAS * gasPrice;
+        if (needed > account.balance) revert BalanceTooLow(needed, account.balance);
+        // The doubled base fee allows for a later rise. Today's budget must cover only today's price.
+        gasPrice = Math.min(gasPrice, baseFee + Math.min(baseFee, 2 gwei) + LOWEST_TIP);
+        needed = (phaseCount * RESULT_GAS + START_GAS) * gasPrice;
+        if (needed > _budgetLeft(payer)) revert BudgetSpent(needed, _budgetLeft(payer));
+        running = Math.ceilDiv(price.dayFees + gas, RUNNING_UNIT);
+        needed = account.running == 0 ? price.dayFees : (account.running + running) * RUNNING_UNIT;
+        if (needed > _budgets[payer]) revert TooManyRunning(_budgets[payer], needed);
+    }
+
+    /// @dev Any contract can answer the probe, but only an aggregator's own transaction makes the answer count.
+    function _isRenewal(address initiator) private view returns (bool) {
+        if (initiator.code.length == 0) return false;
+        bytes memory probe = abi.encodeCall(IRenewing.renewedUnder, (0, 0));
+        bool answers;
+        assembly ("memory-safe") {
+            answers := staticcall(PROBE_GAS, initiator, add(probe, 32), mload(probe), 0, 0)
+            answers := and(answers, eq(returndatasize(), 32))
+        }
+        return answers && _positionOf(tx.origin) != 0;
+    }
+
+    function _perPhase(bytes32 workflowId, address initiator, bytes calldata payload, uint32 phaseCount)
+        private
+        view
+        returns (uint256 perPhase)
+    {
+        if (phaseCount == 0) revert NoPhases();
+        address pricer = _current().pricer;
+        if (pricer == address(0)) return _current().phaseFee;
+        perPhase = IFeePricer(pricer).priceOf(workflowId, initiator, payload, phaseCount) / phaseCount;
+        if (perPhase > type(uint64).max) revert PriceTooHigh(type(uint64).max, perPhase);
+    }
+
+    function _priceOf(Plan memory plan, uint256 perPhase, uint256 phaseCount) private view returns (Price memory) {
+        (uint256 tickFee, uint256 secondFee) = (_current().tickFee, _current().secondFee);
+        return Price(
+            perPhase,
+            perPhase * phaseCount + plan.ticks * tickFee + plan.duration * secondFee,
+            perPhase * phaseCount + plan.dayTicks * tickFee + plan.dayDuration * secondFee
+        );
+    }
+
+    /// @dev Tools also ask for the price of a workflow before they register it.
+    function _planOf(bytes32 workflowId) private view returns (Plan memory plan) {
+        plan = _plans[workflowId];
+        if (plan.isKnown) return plan;
+        (bool isRegistered,) = address(machine).staticcall(abi.encodeCall(machine.getWorkflow, (workflowId)));
+        if (isRegistered) (plan,) = _measure(workflowId);
+    }
+
+    function _cachedPlan(bytes32 workflowId) private returns (Plan memory plan) {
+        plan = _plans[workflowId];
+        if (plan.isKnown) return plan;
+        Stream[] memory streams;
+        (plan, streams) = _measure(workflowId);
+        _plans[workflowId] = plan;
+        for (uint256 i = 0; i < streams.length; ++i) {
+            streams[i].isOnly = plan.streams == 1;
+            if (streams[i].interval != 0) _streams[workflowId][i] = streams[i];
+        }
+    }
+
+    /// @dev A tick pays for a whole interval, so each timeout is rounded up to whole intervals.
+    function _measure(bytes32 workflowId) private view returns (Plan memory plan, Stream[] memory streams) {
+        Types.PhaseDefinition[] memory phases = machine.getWorkflowPhases(workflowId);
+        Types.PhaseOptions[] memory options = machine.getWorkflowOptions(workflowId);
+        (plan.isKnown, streams) = (true, new Stream[](phases.length));
+        for (uint256 i = 0; i < phases.length; ++i) {
+            uint256 interval = StreamPlans.intervalOf(phases[i]);
+            if (interval == 0) continue;
+            streams[i] = Stream(uint32(interval), uint256(phases[i].timeout).toUint32(), false);
+            uint256 ticks = Math.ceilDiv(phases[i].timeout, interval) * Math.max(options[i].maxAttempts, 1);
+            ++plan.streams;
+            plan.ticks += ticks.toUint56();
+            plan.duration += (ticks * interval).toUint56();
+            ticks = Math.min(ticks, Math.ceilDiv(1 days, interval));
+            plan.dayTicks += uint40(ticks);
+            plan.dayDuration += uint48(ticks * interval);
+        }
+    }
+}

@@ -1,0 +1,104 @@
+"""Client for what an `AtCostVault` adds for payers: its terms, and their balances, budgets and sponsorships."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.fees.terms import Terms
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
+
+CONTRACT = "AtCostVault"
+
+
+@dataclass(frozen=True, slots=True)
+class PayerAccount:
+    """An account's standing in the vault, in wei."""
+
+    balance: int
+    """The ether that is neither spent nor locked."""
+    budget: int
+    """The daily budget (UTC), or 0 if the account has none."""
+    spent_today: int
+    running: int
+    """What the account's running executions can cost in a day."""
+
+    @property
+    def available(self) -> int:
+        """What the account can still spend today."""
+        return min(self.balance, max(self.budget - self.spent_today, 0))
+
+
+@dataclass(frozen=True, slots=True)
+class Cover:
+    """What an execution can pay for gas now. A sender bears any excess."""
+
+    amount: int
+    max_gas_price_wei: int
+
+
+@dataclass(slots=True)
+class AtCostVault(FeeVault):
+    """A client for one deployed `AtCostVault`. It has no claims: see `pools.py`."""
+
+    contract: Contract = field(default_factory=partial(load_contract, CONTRACT), init=False)
+
+    @classmethod
+    async def at(cls, chain: EvmChain, address: Address) -> "AtCostVault | None":
+        """Return the vault at this address, or None if it is of an earlier kind."""
+        is_at_cost = await chain.view_or_none(load_contract(CONTRACT), address, "MARGIN_GAS") is not None
+        return cls(chain, address) if is_at_cost else None
+
+    @classmethod
+    async def current(cls, chain: EvmChain) -> "AtCostVault | None":
+        """Return the state machine's vault, or None if it has none or one of an earlier kind."""
+        vault = await FeeVault.find(chain)
+        return None if vault is None else await cls.at(chain, vault.address)
+
+    async def terms(self) -> Terms:
+        """Return the terms for executions that start now."""
+        return Terms(*await self.read_one("terms"))
+
+    async def account(self, account: Address) -> PayerAccount:
+        """Return an account's balance and budget."""
+        return PayerAccount(*await self.read("accountOf", account))
+
+    async def sponsors(self, account: Address, spender: Address) -> bool:
+        """Return True if only the account's budget limits what the spender takes from its balance."""
+        return bool(await self.read_one("sponsors", account, spender))
+
+    async def cover(self, execution: ExecutionId) -> Cover | None:
+        """Return what an execution can pay for gas, or None if it paid nothing to this vault."""
+        cover = Cover(*await self.read("coverOf", execution))
+        return cover if cover.max_gas_price_wei else None
+
+    async def check_start(
+        self,
+        payer: Address,
+        workflow: WorkflowId,
+        initiator: Address,
+        payload: bytes,
+        phase_count: int,
+        base_fee_wei: int,
+    ) -> int:
+        """Return what a start would lock from the payer's balance.
+
+        Raises RevertedError with the error `BalanceTooLow`, `BudgetSpent` or `TooManyRunning` if the start would.
+        """
+        arguments = payer, workflow, initiator, payload, phase_count, base_fee_wei
+        return int(await self.read_one("checkStart", *arguments))
+
+    def build_set_terms_call(self, terms: Terms) -> CallContract:
+        """Build a call that sets the terms for new executions. Requires the fee manager role."""
+        return self.build_call("setTerms", terms.as_struct())
+
+    def build_set_budget_call(self, wei_per_day: int, deposit_wei: int = 0) -> CallContract:
+        """Build a call that sets the sender's daily budget, and adds to its balance."""
+        return self.build_call("setBudget", wei_per_day, value_wei=deposit_wei)
+
+    def build_sponsor_call(self, spenders: Sequence[Address]) -> CallContract:
+        """Build a call that lets contracts spend the sender's balance within its budget."""
+        return self.build_call("sponsor", list(spenders))
