@@ -10,10 +10,10 @@ from hourglass.avs.networks import STAKE_CHAIN_OF, EigenLayerAddresses, with_bui
 from hourglass.avs.values import AddressList, Amount, ApiUrl, BusUrl, Curve, Name, NonZeroAddress, Threshold
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
-from hourglass.chain.fees.streams import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S, StreamRate
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.extensions.fees.earlier.meter import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S, StreamRate
 from hourglass.settings.types import FilePath, StrictModel
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 

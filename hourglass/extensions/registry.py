@@ -12,12 +12,12 @@ from hourglass.extensions.delivery.contracts.reports_port import Reports
 from hourglass.extensions.delivery.extension import DeliveryExtension, DestinationChain
 from hourglass.extensions.delivery.metrics import METRICS as DELIVERY_METRICS
 from hourglass.extensions.delivery.sponsorship import DeliveryPayers
+from hourglass.extensions.fees.earlier.meters import Meters
+from hourglass.extensions.fees.extension import StreamFeesExtension
 from hourglass.extensions.schedules.contracts.port import Schedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.extensions.schedules.extension import SchedulesExtension
 from hourglass.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
-from hourglass.extensions.stream_fees.extension import StreamFeesExtension
-from hourglass.extensions.stream_fees.meters import Meters
 
 METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *AUDIT_METRICS, *SCHEDULE_METRICS)
 """The definitions of all aggregator metrics, including the extensions'. The documentation is generated from this list.

@@ -26,7 +26,7 @@ EXIT_CODES = "hourglass/cli/common/exit_codes.py"
 RELEASE_POLICY = "agent/releases/policy.py"
 CONFINEMENT, GATEWAY = "agent/sandbox/confinement.py", "agent/egress/gateway.py"
 TRUST_POLICY = "hourglass/extensions/delivery/contracts/trust_policy.py"
-ATTENDANCE = "hourglass/extensions/stream_fees/attendance.py"
+ATTENDANCE = "hourglass/extensions/fees/attendance.py"
 SEEDS = "tests/simulation/test_simulator.py::test_invariants_hold_under_every_fault"
 
 BYZANTINE = (
@@ -576,7 +576,7 @@ MUTANTS = (
         ATTENDANCE,
         " and message.result == decision.result:",
         ":",
-        test="tests/unit/extensions/stream_fees/test_attendance.py::test_a_late_signature_counts_only_for_the_certified_value_and_in_time",
+        test="tests/unit/extensions/fees/test_attendance.py::test_a_late_signature_counts_only_for_the_certified_value_and_in_time",
     ),
     Mutant(
         "stream fees count absences in settled periods",
@@ -584,7 +584,7 @@ MUTANTS = (
         ATTENDANCE,
         "max(first - self._first, 0), min(",
         "0, min(",
-        test="tests/unit/extensions/stream_fees/test_attendance.py::test_only_a_periods_own_ticks_count",
+        test="tests/unit/extensions/fees/test_attendance.py::test_only_a_periods_own_ticks_count",
     ),
     Mutant(
         "stream fees are corrected only if every absence is overstated",
@@ -592,14 +592,14 @@ MUTANTS = (
         ATTENDANCE,
         "        excess = max(",
         "        excess = min(",
-        test="tests/unit/extensions/stream_fees/test_attendance.py::test_only_an_overstatement_above_one_percent_is_corrected",
+        test="tests/unit/extensions/fees/test_attendance.py::test_only_an_overstatement_above_one_percent_is_corrected",
     ),
     Mutant(
         "stream fees are not refunded after a stale read",
         "one lagging endpoint makes the aggregator forget a deposit",
-        "hourglass/extensions/stream_fees/refunds.py",
+        "hourglass/extensions/fees/earlier/refunds.py",
         "self.now - item.missing_since >= FORGET_MISSING_S",
         "self.now >= item.missing_since",
-        test="tests/unit/extensions/stream_fees/test_refunds.py::test_a_bill_that_a_lagging_endpoint_lacks_is_still_refunded",
+        test="tests/unit/extensions/fees/test_refunds.py::test_a_bill_that_a_lagging_endpoint_lacks_is_still_refunded",
     ),
 )

@@ -12,7 +12,7 @@ from aggregator import node as aggregator_node
 from aggregator.stream_tables import StreamTables
 from aggregator.table_outlook import TableOutlook
 from hourglass.chain.calls import RegisterWorkflow
-from hourglass.chain.fees.streams import StreamRate
+from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits

@@ -4,10 +4,10 @@ from hourglass.avs.changes import Findings, Note, Target
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.steps.contracts import state_machine
-from hourglass.chain.fees.streams import StreamMeter, StreamRate
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.tokens import Currency, read_currency
 from hourglass.common.amounts import UNITS, format_gwei
+from hourglass.extensions.fees.earlier.meter import StreamMeter, StreamRate
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 EMPTY_SCHEDULE = (ZERO_ADDRESS, 0, ZERO_ADDRESS, 0, ZERO_ADDRESS, 0, 0, 0, 0)

@@ -13,7 +13,6 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import WatchedChainConfig, destinations_of
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_6, GasDeposits
-from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
@@ -33,6 +32,7 @@ from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.cli.doctor.verifier_tables import grade_table, read_feed_trust
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.schedules.renewals import can_reject_tables, explain_missing_cover

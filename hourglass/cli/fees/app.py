@@ -5,7 +5,6 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.amounts import parse_ether_to_wei
@@ -22,6 +21,7 @@ from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import ConfigError
+from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.arguments import fetch_execution_workflow, resolve_phase
 from hourglass.operations.pay.claims import (
     Claim,

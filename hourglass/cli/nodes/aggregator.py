@@ -35,10 +35,10 @@ from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.extension import DestinationChain
+from hourglass.extensions.fees.earlier.meters import EvmMeters
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
-from hourglass.extensions.stream_fees.meters import EvmMeters
 from hourglass.workflow.identifiers import Address
 
 app = typer.Typer()

@@ -28,7 +28,6 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import deploy_if_missing
 from hourglass.chain.fees import gas_deposits
-from hourglass.chain.fees.streams import StreamId, StreamMeter
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Block, PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
@@ -37,6 +36,7 @@ from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
+from hourglass.extensions.fees.earlier.meter import StreamId, StreamMeter
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.operations.network_config import NetworkConfig

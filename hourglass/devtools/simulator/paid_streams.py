@@ -21,7 +21,6 @@ from hourglass.chain.calls import (
     RegisterWorkflow,
 )
 from hourglass.chain.codec import load_contract
-from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.tables.acceptance import TableCheck, TableId
 from hourglass.devtools.simulator.oracle.money import MoneyOracle
@@ -29,6 +28,7 @@ from hourglass.devtools.simulator.schedules import ETHER, GWEI
 from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET, paid_workflow
 from hourglass.devtools.simulator.workloads import LATEST_START_S
 from hourglass.errors import ChainError
+from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError
+from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.arguments import fetch_execution_workflow
 from hourglass.operations.pay.batches import batch_claims
 from hourglass.operations.pay.shares import PER_SHARE_ERRORS, UNSETTLED, PhaseShares, Share

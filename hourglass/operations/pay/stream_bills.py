@@ -3,11 +3,11 @@
 from dataclasses import dataclass
 
 from hourglass.certificate.certification import AnyTable
-from hourglass.chain.fees.streams import Bill, Progress, StreamId, StreamMeter
 from hourglass.chain.fees.tokens import ETHER, Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
+from hourglass.extensions.fees.earlier.meter import Bill, Progress, StreamId, StreamMeter
 from hourglass.operations.arguments import fetch_execution_workflow
 from hourglass.operations.pay.batches import send_claims
 from hourglass.operations.pay.shares import Share

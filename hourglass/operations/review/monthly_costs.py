@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from functools import cache
 from math import ceil
 
-from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.transactions.measured_gas import PAID_RESULT, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, FEED_UPDATE
+from hourglass.extensions.fees.earlier.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
+from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.measured_gas import PAID_START, SCHEDULED_START
-from hourglass.extensions.stream_fees.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity

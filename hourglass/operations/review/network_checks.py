@@ -7,7 +7,6 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.streams import StreamMeter, StreamRate
 from hourglass.chain.fees.tokens import Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import NO_WORKFLOW
@@ -18,6 +17,7 @@ from hourglass.chain.transactions.storage_costs import StoragePrices, read_stora
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
+from hourglass.extensions.fees.earlier.meter import StreamMeter, StreamRate
 from hourglass.operations.review.approver_checks import check_approvers
 from hourglass.operations.review.monthly_costs import Tariff
 from hourglass.operations.review.timing_checks import check_timeouts

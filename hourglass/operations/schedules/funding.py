@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
+from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.extensions.schedules.contracts.budget import START_GAS, peak_starts
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether

@@ -24,12 +24,12 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
-from hourglass.chain.fees.deployment import VaultDeployment
-from hourglass.chain.fees.streams import StreamId, StreamMeter, StreamRate
 from hourglass.chain.fees.tokens import Currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
+from hourglass.extensions.fees.earlier.deployment import VaultDeployment
+from hourglass.extensions.fees.earlier.meter import StreamId, StreamMeter, StreamRate
 from hourglass.testing.chain_under_test import (
     FIRST,
     KEYS,

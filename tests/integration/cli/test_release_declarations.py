@@ -22,9 +22,7 @@ from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import Account, Call, CallContract, Receipt
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.create2 import compute_create2_address
-from hourglass.chain.fees.deployment import VaultDeployment
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
-from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.transactions.receipt_polling import TransactionMonitor
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
@@ -33,6 +31,8 @@ from hourglass.client import Client
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
+from hourglass.extensions.fees.earlier.deployment import VaultDeployment
+from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.operations.consumer_lookup import read_consumer
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import publish_project

@@ -16,8 +16,8 @@ from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_mo
 from hourglass.devtools.bench.template_service import Step
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, FEED_UPDATE, SET_CONSUMER
+from hourglass.extensions.fees.earlier.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
 from hourglass.extensions.schedules.contracts.measured_gas import PAID_START, SCHEDULED_START
-from hourglass.extensions.stream_fees.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
 from hourglass.project.workflow_files import load_workflow

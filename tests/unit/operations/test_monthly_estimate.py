@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from hourglass import Context, Workflow, found, price_above
-from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
-from hourglass.extensions.stream_fees.measured_gas import SETTLEMENT
+from hourglass.extensions.fees.earlier.measured_gas import SETTLEMENT
+from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.operations.review.monthly_costs import (
     ASSUMED_TARIFF,

@@ -26,8 +26,8 @@ from hourglass.devtools.simulator.adversary.coalition import (
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.fees.earlier.calls import MeterCall, SettlePeriod
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
-from hourglass.extensions.stream_fees.calls import MeterCall, SettlePeriod
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.workflow.aggregator_order import round_at, round_leader
 from hourglass.workflow.identifiers import Round

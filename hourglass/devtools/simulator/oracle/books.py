@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
-from hourglass.chain.fees.streams import Period, StreamId
+from hourglass.extensions.fees.earlier.meter import Period, StreamId
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock, PooledTransaction
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS

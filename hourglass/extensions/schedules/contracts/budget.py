@@ -7,7 +7,7 @@ unused part returns later as credit in the fee vault, which the schedule collect
 from dataclasses import dataclass, replace
 from math import ceil
 
-from hourglass.chain.fees.streams import StreamRate
+from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.workflow.alarms import most_actions
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules import (

@@ -15,13 +15,13 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.endpoints.urls import mask_url
-from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import ChainLog
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import (
     build_create_call,

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
-from hourglass.chain.fees.streams import Bill
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.common.keccak import keccak
+from hourglass.extensions.fees.earlier.meter import Bill
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT, FeeState, StoredDeposit
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.transitions import CallState

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
-from hourglass.chain.fees.streams import Bill, Period, Progress, StreamId, StreamRate
 from hourglass.chain.fees.vault import FeeSchedule
+from hourglass.extensions.fees.earlier.meter import Bill, Period, Progress, StreamId, StreamRate
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     ZERO_ADDRESS,

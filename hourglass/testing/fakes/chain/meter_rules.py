@@ -9,8 +9,8 @@ from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import phase_slot
 from hourglass.chain.codec import load_contract
-from hourglass.chain.fees.streams import Bill, Period, Progress, StreamId, StreamRate
 from hourglass.errors import RevertedError
+from hourglass.extensions.fees.earlier.meter import Bill, Period, Progress, StreamId, StreamRate
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.fee_rules import require_admin
 from hourglass.testing.fakes.chain.fee_state import METER

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from hourglass.chain.fees.streams import Bill, Deposit, Meter, Progress, StreamId
+from hourglass.extensions.fees.earlier.meter import Bill, Deposit, Meter, Progress, StreamId
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.fee_state import METER, FeeState
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId

@@ -20,13 +20,13 @@ from aggregator.work.base import Work
 from hourglass.certificate.certification import BadSignatures, read_signature
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.fees.streams import Meter, Period, Progress, StreamRate
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, PointError, RevertedError
-from hourglass.extensions.stream_fees.calls import CorrectPeriod, SettlePeriod
-from hourglass.extensions.stream_fees.finality import last_final_block
-from hourglass.extensions.stream_fees.paid_stream import PaidStream
-from hourglass.extensions.stream_fees.refunds import REREAD_BLOCKS, RETRY_POLICY, RefundWork
+from hourglass.extensions.fees.earlier.calls import CorrectPeriod, SettlePeriod
+from hourglass.extensions.fees.earlier.meter import Meter, Period, Progress, StreamRate
+from hourglass.extensions.fees.earlier.paid_stream import PaidStream
+from hourglass.extensions.fees.earlier.refunds import REREAD_BLOCKS, RETRY_POLICY, RefundWork
+from hourglass.extensions.fees.finality import last_final_block
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber
 from messages.types import Attestation

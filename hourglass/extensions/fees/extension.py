@@ -5,10 +5,10 @@ from collections.abc import Mapping, Sequence
 from aggregator.extension import Extension, Job, NodeCore
 from hourglass.chain.calls import Call
 from hourglass.chain.transactions.pricing import TransactionCause
-from hourglass.extensions.stream_fees.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
-from hourglass.extensions.stream_fees.meters import Meters
-from hourglass.extensions.stream_fees.refunds import RefundWork
-from hourglass.extensions.stream_fees.settlements import SettlementWork
+from hourglass.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
+from hourglass.extensions.fees.earlier.meters import Meters
+from hourglass.extensions.fees.earlier.refunds import RefundWork
+from hourglass.extensions.fees.earlier.settlements import SettlementWork
 
 
 class StreamFeesExtension(Extension):

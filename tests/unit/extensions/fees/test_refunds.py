@@ -13,7 +13,7 @@ from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.calls import CallContract
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
-from hourglass.extensions.stream_fees.refunds import FORGET_MISSING_S, RefundWork
+from hourglass.extensions.fees.earlier.refunds import FORGET_MISSING_S, RefundWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address

@@ -13,12 +13,12 @@ from aggregator.session_driver import SendCall
 from aggregator.ticking_streams import TickingStreams
 from aggregator.work.base import Work
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
-from hourglass.chain.fees.streams import Bill, Meter
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError
-from hourglass.extensions.stream_fees.calls import CloseBill
-from hourglass.extensions.stream_fees.finality import last_final_block
-from hourglass.extensions.stream_fees.meters import Meters
+from hourglass.extensions.fees.earlier.calls import CloseBill
+from hourglass.extensions.fees.earlier.meter import Bill, Meter
+from hourglass.extensions.fees.earlier.meters import Meters
+from hourglass.extensions.fees.finality import last_final_block
 from hourglass.reasons import Reason
 from hourglass.workflow.events import LoggedEvent, WorkflowCancelled, WorkflowCompleted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId

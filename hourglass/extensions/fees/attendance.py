@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from aggregator.attempt.events import Decision
 from hourglass.certificate.certification import AnyTable
-from hourglass.chain.fees.streams import Period
+from hourglass.extensions.fees.earlier.meter import Period
 from hourglass.workflow.identifiers import Address, Round
 from messages.types import Attestation
 

@@ -5,8 +5,8 @@ from typing import Any
 from samples import SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
-from hourglass.chain.fees.streams import Period
-from hourglass.extensions.stream_fees.attendance import LATE_S, MAX_RECENT_ATTESTATIONS, Attendance
+from hourglass.extensions.fees.attendance import LATE_S, MAX_RECENT_ATTESTATIONS, Attendance
+from hourglass.extensions.fees.earlier.meter import Period
 from hourglass.workflow.identifiers import Digest, Round, Tick
 
 OPERATORS = [member.address for member in TABLE.operators]

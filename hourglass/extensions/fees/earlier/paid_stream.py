@@ -4,9 +4,9 @@ from dataclasses import dataclass, field
 
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
-from hourglass.chain.fees.streams import Progress, StreamId, StreamRate
 from hourglass.chain.port import PhaseView
-from hourglass.extensions.stream_fees.attendance import LATE_S, Attendance
+from hourglass.extensions.fees.attendance import LATE_S, Attendance
+from hourglass.extensions.fees.earlier.meter import Progress, StreamId, StreamRate
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.streams import FINAL_MARGIN_S, StreamValue

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
-from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.fees.vault import FeeSchedule
+from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.workflow.identifiers import Address
 
 

@@ -15,16 +15,16 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import Account, Call, CallContract, CancelExecution, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import deploy_if_missing
-from hourglass.chain.fees.deployment import vault_deployment
-from hourglass.chain.fees.streams import Bill, Meter, Period, Progress, StreamId, StreamRate
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
+from hourglass.extensions.fees.earlier.calls import CorrectPeriod
+from hourglass.extensions.fees.earlier.deployment import vault_deployment
+from hourglass.extensions.fees.earlier.meter import Bill, Meter, Period, Progress, StreamId, StreamRate
+from hourglass.extensions.fees.earlier.meters import EvmMeters, Meters
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, RenewalAccounts, Renewals
-from hourglass.extensions.stream_fees.calls import CorrectPeriod
-from hourglass.extensions.stream_fees.meters import EvmMeters, Meters
 from hourglass.testing.chain_under_test import (
     FIRST,
     KEYS,

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.streams import Meter, StreamMeter
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.extensions.fees.earlier.meter import Meter, StreamMeter
 from hourglass.workflow.identifiers import BlockNumber
 
 
