@@ -7,7 +7,7 @@ from typing import Any
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.calls import CallContract
-from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.fees.vault_reader import VaultAccess
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ReferenceTimestamp
 
 DAY_S, HOUR_S = 86_400, 3_600
@@ -99,7 +99,7 @@ class AbsenceReport:
 class Pools:
     """Reads and pays the pools of one vault."""
 
-    vault: DeployedContract
+    vault: VaultAccess
 
     async def earnings(self, table: PoolTable) -> Earnings:
         """Return a table's unpaid earnings."""

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import astuple, dataclass
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.fees.vault_reader import VaultAccess
 from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
 
 MAX_RECOUNT_TICKS = 8
@@ -40,7 +40,7 @@ class Charge:
 class Recounts:
     """Reads and corrects the charges of one vault."""
 
-    vault: DeployedContract
+    vault: VaultAccess
 
     async def charge(self, stream: StreamId) -> Charge:
         """Return a stream's charge. Raises RevertedError with the error `StreamNotOver` while it ticks."""

@@ -1,0 +1,115 @@
+"""Reads an `AtCostVault` through the `Chain` interface alone, so that one client serves real and in-memory chains."""
+
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Protocol
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.port import Chain
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
+
+
+class VaultAccess(Protocol):
+    """The views and calls of one vault. Every read may raise ChainError."""
+
+    async def read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
+        """Call a view function and return all its return values."""
+        ...
+
+    async def read_one(self, function: str, *arguments: Any) -> Any:
+        """Call a view function that has a single return value, and return that value."""
+        ...
+
+    def build_call(self, function: str, *arguments: object) -> CallContract:
+        """Encode a call to one of the vault's functions."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class VaultEvent:
+    """A decoded event. `fields` has the names of the contract."""
+
+    block: BlockNumber
+    fields: dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class VaultReader:
+    """Implements `VaultAccess`, and reads the vault's events."""
+
+    chain: Chain
+    address: Address
+
+    @property
+    def contract(self) -> Contract:
+        """The vault's ABI."""
+        return load_contract("AtCostVault")
+
+    async def is_at_cost(self) -> bool:
+        """Return False if the contract is a vault of an earlier kind."""
+        try:
+            data = await self.chain.call_latest(self.address, self.contract.encode_call("MARGIN_GAS"))
+        except RevertedError:
+            return False
+        return len(data) == WORD_BYTES
+
+    async def read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
+        """Call a view function and return all its return values. A RevertedError names the vault's error."""
+        try:
+            data = await self.chain.call_latest(self.address, self.contract.encode_call(function, *arguments))
+        except RevertedError as error:
+            error.error_name = self.contract.decode_error(error.data)[0] or error.error_name
+            raise
+        try:
+            return self.contract.decode_result(function, data)
+        except ValueError as error:
+            detail = f"{self.address} returned an invalid response to {function}."
+            raise ChainError(Reason.CONTRACT_MISSING, detail) from error
+
+    async def read_one(self, function: str, *arguments: Any) -> Any:
+        """Call a view function that has a single return value, and return that value."""
+        (value,) = await self.read(function, *arguments)
+        return value
+
+    def build_call(self, function: str, *arguments: object) -> CallContract:
+        """Encode a call to one of the vault's functions."""
+        return CallContract(self.address, self.contract.encode_call(function, *arguments))
+
+    async def events(
+        self, name: str, first: BlockNumber, last: BlockNumber, *indexed: bytes | None
+    ) -> list[VaultEvent]:
+        """Return the events with this name in an inclusive block range. `indexed` filters by the first fields."""
+        return await _read_events(self.chain, self.address, self.contract, name, first, last, indexed)
+
+
+async def find_installed_vaults(
+    chain: Chain, first: BlockNumber, last: BlockNumber
+) -> dict[Address, BlockNumber]:
+    """Return the vaults of any kind that the state machine switched to in these blocks, each with its first block."""
+    machine, found = load_contract("WorkflowStateMachine"), dict[Address, BlockNumber]()
+    for event in await _read_events(chain, chain.state_machine, machine, "FeeVaultSet", first, last, ()):
+        if (address := event.fields["feeVault"]) != ZERO_ADDRESS:
+            found.setdefault(address, event.block)
+    return found
+
+
+async def _read_events(
+    chain: Chain,
+    emitter: Address,
+    contract: Contract,
+    name: str,
+    first: BlockNumber,
+    last: BlockNumber,
+    indexed: tuple[bytes | None, ...],
+) -> list[VaultEvent]:
+    read = partial(chain.logs_matching, emitter, (contract.event_topic(name), *indexed))
+    return [
+        VaultEvent(log.block, decoded[1])
+        async for _, logs in read_in_ranges(read, first, last, size=sparse_search_range_size())
+        for log in logs
+        if (decoded := contract.event(list(log.topics), log.data))
+    ]
