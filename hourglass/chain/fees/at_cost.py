@@ -12,6 +12,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 CONTRACT = "AtCostVault"
+MAX_BUDGET_WEI = 2**80 - 1
 
 
 @dataclass(frozen=True, slots=True)

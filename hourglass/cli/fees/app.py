@@ -19,8 +19,9 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.fees.deposit import deposit
+from hourglass.cli.fees.vaults import VaultOption, find_paid_vault, find_vault, find_vault_with_allowances
 from hourglass.common.amounts import format_gwei
-from hourglass.errors import ConfigError
 from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.arguments import fetch_execution_workflow, resolve_phase
 from hourglass.operations.pay.claims import (
@@ -34,20 +35,11 @@ from hourglass.operations.pay.claims import (
 from hourglass.operations.pay.credit import find_vaults, withdraw_credit
 from hourglass.operations.pay.shares import PhaseShares
 from hourglass.operations.pay.stream_bills import StreamBill
-from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 app = typer.Typer()
 
-VaultOption = Annotated[
-    str | None,
-    typer.Option(
-        "--vault",
-        help="The address of a fee vault other than the state machine's current one, such as a vault that "
-        "earlier executions used.",
-    ),
-]
 BPS_PER_PERCENT = 100
 NO_TOKEN = "ether"
 DAY_S = 86_400
@@ -67,7 +59,7 @@ async def show_(
     account = context.operator(address)
     with show_progress("Querying the fee vault"):
         chain = await context.chain()
-        fee_vault = await _find_vault(chain, vault)
+        fee_vault = await find_vault(chain, vault)
         fields = await _price_fields(fee_vault) | {"account": str(account)}
         for token in await fee_vault.tokens():
             currency = await read_currency(chain, token)
@@ -121,7 +113,7 @@ async def claim(
             claims = await _find_all_claims(payer.chain, vault, operator_address, from_block)
             claims = decline_unprofitable(claims, gas_price_wei)
         else:
-            paid_vault = await _find_paid_vault(payer.chain, vault, execution_id)
+            paid_vault = await find_paid_vault(payer.chain, vault, execution_id)
             claims = await _find_claims(PhaseShares(paid_vault, execution_id, operator_address), phase)
     rows = [
         claim.as_row() if execution else {"execution": f"0x{claim.execution.hex()}"} | claim.as_row()
@@ -200,7 +192,7 @@ async def withdraw(
         None if token is None else (None if token == NO_TOKEN else parse_address_argument(token),)
     )
     payer = await context.payer()
-    fee_vault = await _find_vault(payer.chain, vault)
+    fee_vault = await find_vault(payer.chain, vault)
     amounts = await withdraw_credit(payer, fee_vault, selected_tokens or await fee_vault.tokens(), receiver)
     rows = [{"withdrawn": amount, "to": str(receiver or payer.address)} for amount in amounts]
     if not rows:
@@ -209,27 +201,7 @@ async def withdraw(
     raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
 
 
-@app.command()
-async def deposit(
-    context: AccountContext,
-    amount: Annotated[str, typer.Argument(help="The amount in ether, such as 0.5.")],
-    to: Annotated[
-        str | None, typer.Option(help="The account that gets the credit. Default: the paying account.")
-    ] = None,
-    vault: VaultOption = None,
-    output: Output = Format.table,
-) -> None:
-    """Deposit ether as an account's credit in the fee vault.
-
-    The account can withdraw the credit at any time, or allow contracts to spend it.
-    """
-    account, amount_wei = context.address(to), parse_ether_to_wei(amount)
-    payer = await context.payer()
-    fee_vault = await _find_vault_with_allowances(payer.chain, vault)
-    await payer.send(fee_vault.build_deposit_call(amount_wei, account), "Depositing")
-    credit = await fee_vault.credit(None, account)
-    fields = {"deposited": ETHER.format_amount(amount_wei), "account": str(account)}
-    show_record(output, fields | {"credit in ether": ETHER.format_amount(credit)})
+app.command()(deposit)
 
 
 @app.command()
@@ -256,7 +228,7 @@ async def allow(
     if spender_text is None:
         raise invalid_config_error("The network file has no `chain.deliveries`: set it, or pass --spender.")
     spender_address, payer = parse_address_argument(spender_text), await context.payer()
-    fee_vault = await _find_vault_with_allowances(payer.chain, vault)
+    fee_vault = await find_vault_with_allowances(payer.chain, vault)
     await payer.send(fee_vault.build_allow_call(spender_address, wei_per_day), "Setting the allowance")
     allowance = await fee_vault.allowance(payer.address, spender_address)
     remaining_wei = 0 if allowance is None else allowance.available
@@ -291,7 +263,7 @@ async def _find_all_claims(
 ) -> list[Claim]:
     """Return an operator's unclaimed shares in the vault at `address`, or in every vault that has been in use."""
     start, vaults = await chain.start_block(), [] if address else await find_vaults(chain)
-    current = await FeeVault.find(chain) if vaults else await _find_vault(chain, address)
+    current = await FeeVault.find(chain) if vaults else await find_vault(chain, address)
     if current is not None and not vaults:
         vaults = [current]
     claims = []
@@ -299,7 +271,7 @@ async def _find_all_claims(
         found = await find_unclaimed(
             vault, operator, start if from_block is None else BlockNumber(from_block)
         )
-        if found and vault != current:
+        if found and (current is None or vault.address != current.address):
             print_note(
                 f"Some shares are in a replaced vault. To withdraw them, pass --vault {vault.address}."
             )
@@ -349,42 +321,5 @@ async def _allowance_fields(vault: FeeVault, account: Address, deliveries: str |
     }
 
 
-async def _find_vault(chain: EvmChain, address: str | None) -> FeeVault:
-    """Return the fee vault at the given address. Without an address, return the state machine's fee vault.
-
-    Raises ConfigError(NO_FEE_VAULT) if no address is given and the state machine has no vault.
-    """
-    return (
-        await FeeVault.find_or_raise(chain)
-        if address is None
-        else FeeVault(chain, parse_address_argument(address))
-    )
-
-
-async def _find_paid_vault(chain: EvmChain, address: str | None, execution: ExecutionId) -> FeeVault:
-    """Find the fee vault as `_find_vault` does, but prefer a replaced vault that the execution paid."""
-    if address is None:
-        current = await FeeVault.find(chain)
-        if current is not None and await current.escrow(execution):
-            return current
-        first, last = await chain.start_block(), (await chain.head()).number
-        for vault in await FeeVault.find_installed(chain, first, last):
-            if await vault.escrow(execution):
-                print_note(f"The execution paid a replaced vault. To withdraw, pass --vault {vault.address}.")
-                return vault
-    return await _find_vault(chain, address)
-
-
 async def _find_bill(chain: EvmChain, address: str | None, execution: ExecutionId) -> StreamBill:
-    return await StreamBill.find_or_raise(await _find_paid_vault(chain, address, execution), execution)
-
-
-async def _find_vault_with_allowances(chain: EvmChain, address: str | None) -> FeeVault:
-    """Find the fee vault as `_find_vault` does. Raises ConfigError(CONTRACT_OUTDATED) if it does not support
-    allowances.
-    """
-    vault = await _find_vault(chain, address)
-    if await vault.allowance(vault.address, vault.address) is None:
-        detail = f"The fee vault {vault.address} can't pay for deliveries. Use a vault of this release."
-        raise ConfigError(Reason.CONTRACT_OUTDATED, detail)
-    return vault
+    return await StreamBill.find_or_raise(await find_paid_vault(chain, address, execution), execution)

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.operations.payer import Payer
@@ -10,10 +11,12 @@ from hourglass.workflow.identifiers import Address
 
 
 async def find_vaults(chain: EvmChain) -> list[FeeVault]:
-    """Return every fee vault that the state machine has used. Raises ChainError."""
+    """Return every fee vault that the state machine has used, each as the client of its kind. Raises ChainError."""
     vaults = await FeeVault.find_installed(chain, await chain.start_block(), (await chain.head()).number)
     current = await FeeVault.find(chain)
-    return vaults if current is None or current in vaults else [*vaults, current]
+    if current is not None and current not in vaults:
+        vaults.append(current)
+    return [await AtCostVault.at(chain, vault.address) or vault for vault in vaults]
 
 
 async def withdraw_credit(
