@@ -320,7 +320,7 @@ def gas(
         ),
     ] = None,
     gas_price: Annotated[
-        float, typer.Option(min=0.01, max=20, help="The gas price in the templates' months, in gwei.")
+        float, typer.Option(min=0.01, max=100, help="The gas price in the templates' months, in gwei.")
     ] = 0.5,
     output: Output = Format.table,
 ) -> None:
@@ -329,18 +329,24 @@ def gas(
     Every submitted result starts another phase. All operators sign each result unless the row says otherwise.
 
     Unless --contracts is given, also sends 30 days of transactions for each template that watches off-chain: starts,
-    results, deliveries, settlements, refunds and five operators' claims. One day's feed updates count 30 times. The
-    gas after the Amsterdam fork is calculated from the number of new storage slots. The last table shows what each
-    party has gained or paid after the month, under the fees that `hourglass avs init` writes.
+    results, deliveries and weekly payouts. One day's feed updates count 30 times. The gas after the Amsterdam fork is
+    calculated from the number of new storage slots. The last two tables show what each party has gained or paid after
+    the month, under the fees that `hourglass avs init` writes: at --gas-price, and at base fees from 0.05 to 100 gwei.
     """
     rows = _run_benchmark(
         "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)
     )
-    months = []
+    months, by_base_fee = [], []
     if contracts is None:
-        playing = _import_benchmark("monthly_gas").measure(round(gas_price * 10**9))
-        months = _run_benchmark("Playing a month of each template", playing)
+        monthly = _import_benchmark("monthly_gas")
+        months = _run_benchmark("Playing a month of each template", monthly.measure(round(gas_price * 10**9)))
+        for gwei in monthly.BASE_FEES_GWEI:
+            by_base_fee += _run_benchmark(
+                f"Playing them at a base fee of {gwei:g} gwei", monthly.measure_range(gwei)
+            )
     if output is Format.json:
+        for month in months:
+            month["by base fee"] = [row for row in by_base_fee if row["template"] == month["template"]]
         print_rows(output, "Gas", rows + months)
     else:
         print_rows(output, "Gas", rows)
@@ -348,6 +354,7 @@ def gas(
             balances = [{"template": month.pop("template"), **month.pop("balances")} for month in months]
             print_rows(output, "Gas per month", months)
             print_rows(output, f"Ether after a month at {gas_price:g} gwei", balances)
+            print_rows(output, "Ether after a month, by base fee in gwei", by_base_fee)
 
 
 @app.command()

@@ -1,6 +1,6 @@
 """Measures a month of each template that watches off-chain, with a fee vault and five operators."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import fmean
@@ -11,7 +11,9 @@ from hourglass.chain.transactions.measured_gas import GasCost
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, read_storage_prices
 from hourglass.devtools.bench.gas_meter import ETHER
 from hourglass.devtools.bench.template_service import (
+    GWEI,
     PROTOCOL_RECIPIENT,
+    GasMarket,
     Sent,
     Step,
     TemplateService,
@@ -24,6 +26,8 @@ from hourglass.workflow.schedules import DAY_S
 
 MILLION, HOUR_S = 10**6, 3_600
 FEED_UPDATES_PER_DAY = 48
+BASE_FEES_GWEI = 0.05, 5, 100
+"""The range in which every party must gain."""
 Provocation = Callable[[LocalChain, Mapping[str, Address], int], Awaitable[None]]
 """Prepares the chain at the start of the execution with this number, so that the execution ends at an alarm."""
 
@@ -36,6 +40,9 @@ class Scenario:
     activity: str
     goal: int
     """The most gas that the month may take before the Amsterdam fork."""
+    goal_after_fork: int
+    goal_ether: float
+    """The most that the month may cost the author, at 0.5 gwei before the fork."""
     alarm_gaps_s: tuple[int, ...] = ()
     """The times between alarms, which repeat throughout the month. Each must be within the stream's timeout."""
     provoke: Provocation | None = None
@@ -54,11 +61,38 @@ async def _swap_rates(chain: LocalChain, contracts: Mapping[str, Address], numbe
 
 
 SCENARIOS = (
-    Scenario("security-monitor", "no alarm", 25 * MILLION),
-    Scenario("keeper", "one upkeep a day", 130 * MILLION, (DAY_S,), _open_auction),
-    Scenario("price-oracle", "48 updates a day", 600 * MILLION, feed_updates_per_day=FEED_UPDATES_PER_DAY),
-    Scenario("yield", "four moves, four checkpoints", 50 * MILLION, (84 * HOUR_S, 96 * HOUR_S), _swap_rates),
+    Scenario("security-monitor", "no alarm", 6 * MILLION, 10 * MILLION, 0.19),
+    Scenario("keeper", "one upkeep a day", 42 * MILLION, 65 * MILLION, 0.05, (DAY_S,), _open_auction),
+    Scenario(
+        "price-oracle",
+        "48 updates a day",
+        490 * MILLION,
+        565 * MILLION,
+        0.43,
+        feed_updates_per_day=FEED_UPDATES_PER_DAY,
+    ),
+    Scenario(
+        "yield",
+        "four moves, four checkpoints",
+        18 * MILLION,
+        32 * MILLION,
+        0.02,
+        (84 * HOUR_S, 96 * HOUR_S),
+        _swap_rates,
+    ),
 )
+
+
+@dataclass(frozen=True, slots=True)
+class Balances:
+    """Each party's ether and credit, or their change, in wei."""
+
+    author: int
+    operators: tuple[int, ...]
+    aggregators: tuple[int, ...]
+    protocol: int
+    unpaid: int
+    """The earnings that wait for a payout."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,11 +105,8 @@ class Month:
     """The number of the month's transactions that each sent transaction stands for."""
     slot_gas: int
     """The chain's price of a new storage slot."""
-    gas_price_wei: int
-    author_wei: int
-    """The change in the author's funds."""
-    protocol_wei: int
-    """The AVS's share of the fees."""
+    balances: Balances
+    """What each party gained in the month, after its own gas."""
 
     def total(self, *steps: Step) -> GasCost:
         """Return the month's cost of these steps, or by default of all."""
@@ -85,25 +116,23 @@ class Month:
             round(sum(weight * cost.new_slots for weight, cost in weighted)),
         )
 
-    def net_wei(self, *steps: Step) -> int:
-        """Return what the senders of these steps were paid in the month, less their gas."""
-        return round(sum(self.weights[step] * sent.net_wei for step in steps for sent in self.sent[step]))
-
-    @property
-    def aggregators_wei(self) -> int:
-        """The aggregators' margin."""
-        return self.net_wei(*set(Step) - {Step.CLAIM})
-
     def as_balances(self) -> dict[str, Any]:
-        """Return the change in each party's funds, and the gas that the chain took, in ether. Their sum is zero."""
+        """Return the change in each party's funds, and the gas that the chain took, in ether.
+
+        The first six amounts add up to zero. The last two are those of the operator and aggregator that gained least.
+        """
+        gains = self.balances
         changes = {
-            "author": self.author_wei,
-            "operators": self.net_wei(Step.CLAIM),
-            "aggregators": self.aggregators_wei,
-            "AVS": self.protocol_wei,
-            "gas": self.total().gas * self.gas_price_wei,
+            "author": gains.author,
+            "operators": sum(gains.operators),
+            "aggregators": sum(gains.aggregators),
+            "AVS": gains.protocol,
+            "gas": sum(self.weights[step] * sent.cost_wei for step in Step for sent in self.sent[step]),
+            "unpaid": gains.unpaid,
+            "least operator": min(gains.operators),
+            "least aggregator": min(gains.aggregators),
         }
-        return {party: round(wei / ETHER, 4) for party, wei in changes.items()}
+        return {party: round(wei / ETHER, 5) for party, wei in changes.items()}
 
     def as_row(self) -> dict[str, Any]:
         """Return the month in the columns of the other measurements, followed by its own."""
@@ -113,10 +142,10 @@ class Month:
             "gas": total.gas,
             "new slots": total.new_slots,
             "paid back": "",
-            "goal": self.scenario.goal,
+            "goal": self.scenario.goal_after_fork if self.slot_gas >= AMSTERDAM.slot else self.scenario.goal,
             "after the fork": total.gas + total.new_slots * (AMSTERDAM.slot - self.slot_gas),
-            "settlements and refunds": self.total(Step.SETTLEMENT, Step.REFUND).gas,
-            "claims": self.total(Step.CLAIM).gas,
+            "settlements and refunds": 0,  # a healthy stream needs neither
+            "claims": self.total(Step.PAYOUT).gas,
             "template": self.scenario.template,
             "balances": self.as_balances(),
         }
@@ -124,37 +153,70 @@ class Month:
 
 async def measure(gas_price_wei: int) -> list[dict[str, Any]]:
     """Return one table row per scenario."""
-    return [(await measure_month(scenario, gas_price_wei)).as_row() for scenario in SCENARIOS]
+    market = GasMarket.at_price(gas_price_wei)
+    return [(await measure_month(scenario, market)).as_row() for scenario in SCENARIOS]
 
 
-async def measure_month(scenario: Scenario, gas_price_wei: int, max_executions: int | None = None) -> Month:
+async def measure_range(base_fee_gwei: float) -> list[dict[str, Any]]:
+    """Return each scenario's balances at this base fee, with the tips that nodes add to it."""
+    market = GasMarket(round(base_fee_gwei * GWEI))
+    return [
+        {"template": scenario.template, "base fee": base_fee_gwei}
+        | (await measure_month(scenario, market)).as_balances()
+        for scenario in SCENARIOS
+    ]
+
+
+async def measure_month(scenario: Scenario, market: GasMarket, max_executions: int | None = None) -> Month:
     """Send a month's transactions on a new chain. Only the first day's feed updates are sent, and count for each day.
 
     With `max_executions`, only that part of the month is played, and the result is scaled.
     """
     with TemporaryDirectory(prefix="hourglass-") as folder:
-        async with open_template_service(
-            Path(folder) / "service", scenario.template, gas_price_wei
-        ) as service:
-            funds_wei = await service.authors_funds()
+        async with open_template_service(Path(folder) / "service", scenario.template, market) as service:
+            before = await _read_balances(service)
             executions = MONTH_S / fmean(scenario.alarm_gaps_s or [service.stream.timeout_s])
             played = round(min(executions, max_executions or executions))
             for number in range(played):
                 await _play_execution(service, scenario, number)
+            await service.advance_to((await service.chain.head()).timestamp + MONTH_S)
             await service.pay_out()
             prices = await read_storage_prices(service.chain.rpc)
-            author_wei = await service.authors_funds() - funds_wei
-            protocol_wei = await service.funds_of(PROTOCOL_RECIPIENT)
+            after = await _read_balances(service)
     scale = executions / played
+    gains = _scale_gains(before, after, scale, service.sent[Step.FEED_UPDATE])
     weights = dict.fromkeys(Step, scale) | {Step.FEED_UPDATE: MONTH_DAYS}
-    feed_wei = sum(sent.net_wei + sent.gas * gas_price_wei for sent in service.sent[Step.FEED_UPDATE])
-    author_wei = round((author_wei + feed_wei) * scale) - feed_wei * MONTH_DAYS
-    return Month(
-        scenario, service.sent, weights, prices.slot, gas_price_wei, author_wei, round(protocol_wei * scale)
+    return Month(scenario, service.sent, weights, prices.slot, gains)
+
+
+async def _read_balances(service: TemplateService) -> Balances:
+    return Balances(
+        await service.authors_funds(),
+        tuple([await service.funds_of(operator) for operator in service.operators]),
+        tuple([await service.funds_of(account.address) for account in service.aggregators]),
+        await service.funds_of(PROTOCOL_RECIPIENT),
+        await service.unpaid_wei(),
+    )
+
+
+def _scale_gains(before: Balances, after: Balances, scale: float, updates: Sequence[Sent]) -> Balances:
+    """Return a whole month's gains. The author pays for the day's `updates`, which the first aggregator sent."""
+
+    def gain(old: int, new: int, from_updates: int = 0) -> int:
+        return round((new - old - from_updates) * scale) + from_updates * MONTH_DAYS
+
+    senders_wei = sum(update.net_wei for update in updates)
+    return Balances(
+        gain(before.author, after.author, -senders_wei - sum(update.cost_wei for update in updates)),
+        tuple(map(gain, before.operators, after.operators)),
+        tuple(map(gain, before.aggregators, after.aggregators, (senders_wei, 0))),
+        gain(before.protocol, after.protocol),
+        gain(before.unpaid, after.unpaid),
     )
 
 
 async def _play_execution(service: TemplateService, scenario: Scenario, number: int) -> None:
+    await service.renew_weekly_table()
     execution = await service.start()
     if scenario.provoke is not None:
         await scenario.provoke(service.local, service.contracts, number)

@@ -4,7 +4,7 @@ The workflow, its handlers, the contracts and the schedule are those of a new pr
 ticks would take a month: the benchmark signs only the ticks that reach the chain.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
@@ -18,17 +18,18 @@ from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.digests import phase_message_hash
-from hourglass.certificate.operator_table import OperatorTable
+from hourglass.certificate.operator_table import CurveType, OperatorTable
 from hourglass.certificate.slots import Slot
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.ticks import CertifiedTick, encode_bitmap, encode_final_result
-from hourglass.chain.calls import Call, CallContract, Receipt, SubmitPhaseResult
+from hourglass.chain.calls import Account, Call, Receipt, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import deploy_if_missing
 from hourglass.chain.fees import gas_deposits
-from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.pools import Pools, PoolTable
 from hourglass.chain.port import Block, PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
@@ -36,11 +37,9 @@ from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
-from hourglass.extensions.fees.earlier.meter import StreamId, StreamMeter
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.pay import batches
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
 from hourglass.operations.project.templates import write_project
@@ -50,7 +49,12 @@ from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowSta
 from hourglass.project.workflow_files import load_file, load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import KEYS, SET, WEIGHTS
-from hourglass.testing.deployment import OperatorRegistration, deploy_local
+from hourglass.testing.deployment import (
+    Deployment,
+    OperatorRegistration,
+    deploy_local,
+    republish_operator_table,
+)
 from hourglass.testing.handlers import context_for
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.authored_phase import Phase
@@ -67,8 +71,7 @@ from hourglass.workflow.value_codecs import INT
 PROTOCOL_RECIPIENT = Address(b"\x7e" * 20)
 FEES = FeesConfig.model_validate(DEFAULT_FEES | {"protocol_recipient": str(PROTOCOL_RECIPIENT)})
 GWEI = 10**9
-BASE_FEE_PERCENT = 95
-"""The base fee's part of the gas price. The rest is the tip."""
+WEEK_S = 7 * DAY_S
 DEPOSIT_WEI, MAX_GAS_PRICE_WEI = 100 * ETHER, 10**12
 MAX_UPDATE_GAS, MIN_UPDATE_INTERVAL_S = 1_000_000, 12
 PRICE, PRICE_STEP = 2_500 * 10**8, 15 * 10**8
@@ -82,12 +85,22 @@ class Step(Enum):
     ACTION_RESULT = auto()
     DELIVERY = auto()
     FEED_UPDATE = auto()
-    SETTLEMENT = auto()
-    REFUND = auto()
-    CLAIM = auto()
-    """An operator's claim or withdrawal."""
-    WITHDRAWAL = auto()
-    """The aggregator's withdrawal of its credit."""
+    PAYOUT = auto()
+
+
+class GasMarket(NamedTuple):
+    """The chain's base fee, and the most that a sender pays for gas. Within that, senders choose tips as nodes do."""
+
+    base_fee_wei: int
+    max_price_wei: int = MAX_GAS_PRICE_WEI
+
+    @classmethod
+    def at_price(cls, price_wei: int) -> "GasMarket":
+        """Return a market in which every transaction pays this price, of which a twentieth is the tip."""
+        return cls(price_wei * 95 // 100, price_wei)
+
+
+DEFAULT_MARKET = GasMarket.at_price(GWEI)
 
 
 class Sent(NamedTuple):
@@ -95,6 +108,7 @@ class Sent(NamedTuple):
 
     gas: int
     new_slots: int
+    cost_wei: int
     net_wei: int
     """The change in the sender's ether and credit: what it was paid, less its gas."""
 
@@ -104,6 +118,7 @@ class TemplateService:
     """A deployed project whose first phase is a stream, and whose other phases act on the stream's alarm."""
 
     anvil: Anvil
+    deployment: Deployment
     chain: EvmChain
     workflow: Workflow
     registered: RegisteredWorkflow
@@ -111,14 +126,14 @@ class TemplateService:
     schedules: EvmSchedules
     schedule: Address
     deliveries: EvmDeliveries
-    vault: FeeVault
-    meter: StreamMeter
-    gas_price_wei: int
-    aggregator: TransactionSender
-    """Sends the transactions of all aggregators. A second one is listed, because that makes calls more expensive."""
-    operators: Sequence[Payer]
+    vault: AtCostVault
+    market: GasMarket
+    aggregators: Sequence[Account]
+    """The second one sends only the first result. It then shares all earnings, and the first bears all gas."""
+    operators: Sequence[Address]
     sent: dict[Step, list[Sent]] = field(default_factory=lambda: {step: [] for step in Step})
-    ended: list["Execution"] = field(default_factory=list)
+    tables: dict[PoolTable, OperatorTable] = field(default_factory=dict)
+    """The tables that have earned something."""
 
     @property
     def stream(self) -> PhaseDefinition:
@@ -131,21 +146,20 @@ class TemplateService:
         return LocalChain.from_anvil(self.anvil, lambda _: None)
 
     async def send(self, step: Step, call: Call) -> Receipt:
-        """Send a transaction as the aggregator, and record its cost."""
-        (receipt,) = await self._record(step, self.aggregator, partial(_send_one, self.aggregator, call))
+        """Send a transaction as an aggregator, and record its cost."""
+        account = self.aggregators[step is Step.STREAM_RESULT and not self.sent[step]]
+        await self.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(self.market.base_fee_wei))
+        before = await self.funds_of(account.address)
+        limits = SenderLimits(max_fee_gwei=self.market.max_price_wei / GWEI)
+        receipt = await TransactionSender(self.chain, account, spending=limits).send(call)
+        net_wei = await self.funds_of(account.address) - before
+        cost_wei = receipt.gas_used * receipt.effective_gas_price_wei
+        self.sent[step].append(
+            Sent(receipt.gas_used, await read_new_slots(self.chain, receipt), cost_wei, net_wei)
+        )
+        # Senders derive their fees from the latest block.
+        await self.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(self.market.base_fee_wei))
         return receipt
-
-    async def _record(
-        self, step: Step, sender: TransactionSender, send: Callable[[], Awaitable[Sequence[Receipt]]]
-    ) -> Sequence[Receipt]:
-        """Send transactions at the service's gas price, and record them as one."""
-        await _set_base_fee(self.anvil, self.gas_price_wei)
-        before = await self.funds_of(sender.account.address)
-        receipts = await send()
-        slots = sum([await read_new_slots(self.chain, receipt) for receipt in receipts])
-        net_wei = await self.funds_of(sender.account.address) - before
-        self.sent[step].append(Sent(sum(receipt.gas_used for receipt in receipts), slots, net_wei))
-        return receipts
 
     async def funds_of(self, account: Address) -> int:
         """Return an account's ether and its credit in the fee vault, in wei."""
@@ -160,6 +174,7 @@ class TemplateService:
     async def advance_to(self, time: int) -> None:
         """Mine a block at this time, unless the chain has passed it."""
         if time > (await self.chain.head()).timestamp:
+            await self.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(self.market.base_fee_wei))
             await self.anvil.mine_at(time)
 
     async def start(self) -> "Execution":
@@ -167,9 +182,7 @@ class TemplateService:
         (overview,) = await self.schedules.list_timed_overviews()
         assert overview.next_at is not None
         await self.advance_to(overview.next_at)
-        ready = await self.schedules.prepare_start(
-            Occurrence(self.schedule, 0), self.aggregator.account.address
-        )
+        ready = await self.schedules.prepare_start(Occurrence(self.schedule, 0), self.aggregators[0].address)
         assert isinstance(ready, StartOccurrence), ready
         events = (logged.event for logged in (await self.send(Step.START, ready)).events)
         (execution,) = (event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
@@ -177,32 +190,37 @@ class TemplateService:
         assert view is not None
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
         assert isinstance(table, OperatorTable)
+        operator_set = view.operator_set
+        self.tables[
+            PoolTable(operator_set.avs, operator_set.number, view.reference_timestamp, CurveType.BN254)
+        ] = table
         ticks = tick_schedule_of(self.stream.metadata, view.started_at, view.deadline)
         return Execution(self, execution, view, table, ticks)
 
-    async def refund_previous(self) -> None:
-        """Refund the deposit of the execution that ended last, if there is one."""
-        if self.ended:
-            await self.send(Step.REFUND, self.meter.build_close_call(self.ended[-1].id))
+    async def renew_weekly_table(self) -> None:
+        """Publish a new operator table if the latest is a week old, as EigenLayer does."""
+        latest = max((table.reference_timestamp for table in self.tables), default=None)
+        if latest is None or (await self.chain.head()).timestamp < latest + WEEK_S:
+            return
+        admin = self.deployment.admin.address
+        balance = await self.chain.balance(admin)
+        await self.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(GWEI))
+        await republish_operator_table(self.anvil, self.deployment, self.deployment.operator_set_id(SET), {})
+        await self.anvil.fund(admin, balance)  # the admin is also the author, who does not pay for tables
+        await self.advance_to((await self.chain.head()).timestamp + 1)
 
     async def pay_out(self) -> None:
-        """Refund the last deposit. Then let the aggregator and the operators collect what they have earned."""
-        await self.anvil.increase_time(FEES.stream_window_s)
-        await self.refund_previous()
-        withdrawal = self.vault.build_withdraw_call(None, None)
-        await self.send(Step.WITHDRAWAL, withdrawal)
-        for operator in self.operators:
-            owed = [call for execution in self.ended for call in execution.build_claims(operator.address)]
-            await self._record(Step.CLAIM, operator.sender, partial(batches.send_claims, operator, owed))
-            await self._record(Step.CLAIM, operator.sender, partial(_send_one, operator.sender, withdrawal))
+        """Pay every pool that an aggregator would pay now."""
+        pools, now = Pools(self.vault), (await self.chain.head()).timestamp
+        for table, members in self.tables.items():
+            pool = (await pools.earnings(table)).open
+            if pool.total and now >= max(pool.due_at, pool.held_until):
+                await self.send(Step.PAYOUT, pools.build_payout_call(table, members))
 
-
-async def _send_one(sender: TransactionSender, call: Call) -> list[Receipt]:
-    return [await sender.send(call)]
-
-
-async def _set_base_fee(anvil: Anvil, gas_price_wei: int) -> None:
-    await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(gas_price_wei * BASE_FEE_PERCENT // 100))
+    async def unpaid_wei(self) -> int:
+        """Return the earnings that no payout has paid."""
+        pools = [(await Pools(self.vault).earnings(table)).open.total for table in self.tables]
+        return sum(pools) + int(sum(await self.vault.read("sharedFunds")))
 
 
 @dataclass(slots=True)
@@ -215,12 +233,6 @@ class Execution:
     """The stream's phase."""
     table: OperatorTable
     ticks: TickSchedule
-    completed: list[PhaseIndex] = field(default_factory=list)
-
-    @property
-    def stream_id(self) -> StreamId:
-        """The stream's ID in the meter."""
-        return StreamId(self.id, FIRST_PHASE, self.view.attempt)
 
     async def update_feed(self, updates: int) -> None:
         """Send this many updates to the stream's feed within one day, each reimbursed by the gas deposit."""
@@ -246,7 +258,7 @@ class Execution:
             self.ticks.tick_count if alarm_after_s is None else 1 + alarm_after_s // self.ticks.interval_s
         )
         await service.advance_to(self.ticks.due_time(last))
-        await service.refund_previous()
+        await service.pay_out()
         quiet = INT.encode(0 if self.ticks.until else PRICE)
         value = await self._run_handler(stream, {}) if self.ticks.until else quiet
         if (value != quiet) != (alarm_after_s is not None):
@@ -254,29 +266,12 @@ class Execution:
                 f"`{stream.name}` returned 0x{value.hex()}, which the scenario does not expect"
             )
 
-        bill = await service.meter.bill(self.id)
-        assert bill is not None
-        settled, period = 0, bill.rate.period_ticks(self.ticks.interval_s)
-        while last - settled > period:
-            await self._settle(settled + 1, Tick(settled + period), quiet)
-            settled += period
         result = encode_final_result(self.ticks, [self._certify_tick(last, value)], last)
         await self._submit(Step.STREAM_RESULT, FIRST_PHASE, result)
         for action in actions if alarm_after_s is not None else ():
             await self._act(
                 action, await self._run_handler(action, {stream: stream.result_type.decode(result)})
             )
-        await self._settle(settled + 1, last, value)
-        service.ended.append(self)
-
-    def build_claims(self, operator: Address) -> list[CallContract]:
-        """Build an operator's claims for the stream's ticks and for each result."""
-        service, index = self.service, self.table.index_of(operator)
-        assert index is not None
-        return [
-            service.meter.build_claim_call(self.stream_id, self.table, index),
-            *(service.vault.build_claim_call(self.id, phase, self.table, index) for phase in self.completed),
-        ]
 
     async def _run_handler(self, phase: Phase[Any], results: Mapping[Phase[Any], Any]) -> bytes:
         chain = self.service.chain
@@ -292,7 +287,7 @@ class Execution:
             return
         number = await service.deliveries.get_execution_number(self.id)
         arguments = DeliveryArguments(self.id, phase.index, number, result)
-        ready = await service.deliveries.prepare_delivery(arguments, service.aggregator.account.address)
+        ready = await service.deliveries.prepare_delivery(arguments, service.aggregators[0].address)
         assert isinstance(ready, DeliverResult), ready.error
         await service.send(Step.DELIVERY, ready)
 
@@ -301,17 +296,6 @@ class Execution:
         assert view is not None
         certificate = self._certify(phase, view, result)
         await self.service.send(step, SubmitPhaseResult(self.id, phase, ROUND_0, result, certificate))
-        # Expensive gas can leave the operators nothing to claim.
-        pool = await self.service.vault.reward_pool(self.id, phase)
-        if pool is not None and pool.amount:
-            self.completed.append(phase)
-
-    async def _settle(self, first: int, last: Tick, value: bytes) -> None:
-        signed = self._tick_value(last, value).encode()
-        tick = last, ROUND_0, signed, self._certify(FIRST_PHASE, self.view, signed, last).encode()
-        await self.service.send(
-            Step.SETTLEMENT, self.service.meter.build_settle_call(self.stream_id, first, tick, {})
-        )
 
     def _tick_value(self, tick: Tick, value: bytes) -> StreamValue:
         format = self.ticks.format
@@ -328,7 +312,7 @@ class Execution:
         slot = Slot(chain.chain_id, chain.state_machine, self.id, phase, view.attempt, Tick(tick), ROUND_0)
         message = phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
         signatures = {
-            operator.address: sign(key, self.table.digest(message), backend)
+            operator: sign(key, self.table.digest(message), backend)
             for operator, key in zip(self.service.operators, KEYS, strict=True)
         }
         return certify(self.table, message, signatures, backend)
@@ -356,16 +340,13 @@ class _BlockReads:
 
 @asynccontextmanager
 async def open_template_service(
-    folder: Path, template: str, gas_price_wei: int = GWEI
+    folder: Path, template: str, market: GasMarket = DEFAULT_MARKET
 ) -> AsyncIterator[TemplateService]:
-    """Create a project in `folder`, and set up its contracts, schedule and deposits on a new chain.
-
-    Aggregators and operators pay the given gas price, which must not exceed 20 gwei, because the tip is 1 gwei.
-    """
+    """Create a project in `folder`, and set up its contracts, schedule and funds on a new chain."""
     write_project(folder, template)
     async with Anvil.start() as anvil:
-        aggregator, operators = anvil.accounts[1], anvil.accounts[-len(KEYS) :]
-        aggregators = [aggregator.address, anvil.accounts[3].address]
+        senders, operators = (anvil.accounts[1], anvil.accounts[3]), anvil.accounts[-len(KEYS) :]
+        aggregators = [account.address for account in senders]
         registrations = [
             OperatorRegistration(account.address, key, {SET: (weight,)})
             for account, key, weight in zip(operators, KEYS, WEIGHTS, strict=True)
@@ -381,13 +362,12 @@ async def open_template_service(
             payer = Payer(NetworkConfig(chain=config), chain, creator, project=folder)
             await register(payer, workflow.compile(), policy_timeout_s=inf)
             registered = await chain.latest_workflow(payer.address, workflow.name)
-            vault = await FeeVault.find_or_raise(chain)
-            meter = await StreamMeter.of_vault(vault)
+            vault = await AtCostVault.current(chain)
             assert registered is not None
-            assert meter is not None
-            limits = partial(SenderLimits, max_fee_gwei=gas_price_wei / GWEI)
+            assert vault is not None
             service = TemplateService(
                 anvil,
+                deployed,
                 chain,
                 workflow,
                 registered,
@@ -396,33 +376,31 @@ async def open_template_service(
                 await create_schedule(payer, workflow),
                 EvmDeliveries(chain, deployed.deliveries),
                 vault,
-                meter,
-                gas_price_wei,
-                TransactionSender(chain, aggregator, spending=limits()),
-                [
-                    Payer(payer.network, chain, ReportingSender(chain, account, spending=limits()))
-                    for account in operators
-                ],
+                market,
+                senders,
+                [account.address for account in operators],
             )
-            await payer.deploy(batches.CONTRACT, load_contract(batches.CONTRACT).bytecode)  # once per chain
             await _reimburse_aggregators(payer, service, aggregators)
-            await _set_base_fee(anvil, gas_price_wei)
-            await anvil.mine()
+            await anvil.fund(PROTOCOL_RECIPIENT, 1)  # the AVS's account exists already
+            await service.advance_to((await chain.head()).timestamp + 1)
             yield service
 
 
 async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
-    """Create and fund the workflow's only schedule, and return its address."""
+    """Create the workflow's only schedule, let the creator's balance pay for it, and return its address."""
     account, limits = await open_schedule_account(payer), SpendingLimits(DEPOSIT_WEI // 10, MAX_GAS_PRICE_WEI)
-    creator = ScheduleCreator(account, payer.address, workflow.name, limits, DEPOSIT_WEI)
+    creator = ScheduleCreator(account, payer.address, workflow.name, limits, 0)
     (created,) = (await creator.create(WorkflowStartRules.from_workflow(workflow))).schedules
+    vault = await AtCostVault.current(payer.chain)
+    assert vault is not None
+    await payer.send(vault.build_set_budget_call(DEPOSIT_WEI // 10, DEPOSIT_WEI))
+    await payer.send(vault.build_sponsor_call([created.address]))
     return created.address
 
 
 async def _reimburse_aggregators(payer: Payer, service: TemplateService, relayers: Sequence[Address]) -> None:
     """Pay for deliveries and feed updates as the guides advise. The reimbursements take gas too."""
-    await payer.send(service.vault.build_deposit_call(DEPOSIT_WEI, payer.address))
-    await payer.send(service.vault.build_allow_call(service.deliveries.address, DEPOSIT_WEI))
+    await payer.send(service.vault.build_sponsor_call([service.deliveries.address]))
     if (feed := service.stream.consumer) is None:
         return
     await deploy_if_missing(payer.chain, payer.sender, load_contract(gas_deposits.CONTRACT).bytecode)
