@@ -1,14 +1,17 @@
 """Estimates a month of a workflow's schedules from measured gas, and finds workflows that mostly pay for idling.
 
 The estimate assumes results of one word, BLS keys and no absent operator. It excludes the consumers' own gas and the
-operators' claims. Does no I/O.
+operators' claims and payouts. Does no I/O.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from functools import cache
 from math import ceil
+from operator import add
 
+from hourglass.chain.fees.measured_gas import AT_COST_RESULT, AT_COST_STREAM, SPONSORED_START
+from hourglass.chain.fees.terms import Terms
 from hourglass.chain.transactions.measured_gas import PAID_RESULT, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, FEED_UPDATE
@@ -40,12 +43,17 @@ class Tariff:
     has_vault: bool = True
     phase_fee: int = 0
     stream_rate: StreamRate | None = None
+    terms: Terms | None = None
+    """The terms of an `AtCostVault`, or None for an earlier vault. `phase_fee` still holds a pricer's price."""
+
+    @classmethod
+    def at_cost(cls, terms: Terms, storage: StoragePrices = STANDARD_PRICES) -> "Tariff":
+        """Return the tariff of an `AtCostVault` without a pricer."""
+        return cls(storage, phase_fee=terms.phase_fee, terms=terms)
 
 
-ASSUMED_TARIFF = Tariff(stream_rate=StreamRate(per_second=1, gas_allowance=0, per_tick=99))
-"""The tariff for estimating gas without a network. It settles as often as that of `hourglass avs init`, whose prices
-have the same ratio.
-"""
+ASSUMED_TARIFF = Tariff.at_cost(Terms(2 * 10**13, 4 * 10**11, 2 * 10**9, max_gas_price_wei=500 * 10**9))
+"""The tariff for estimates without a network. It has the prices of `hourglass avs init`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,13 +62,19 @@ class Cost:
 
     gas: int = 0
     fee: int = 0
+    results: float = 0
+    """The number of results, for each of which an `AtCostVault` charges the aggregators' margin."""
+    deliveries: float = 0
+    feed_gas: int = 0
+    """The part of `gas` that updates feeds, which a gas deposit pays for."""
 
     def __add__(self, other: "Cost") -> "Cost":
-        return Cost(self.gas + other.gas, self.fee + other.fee)
+        return Cost(*map(add, astuple(self), astuple(other)))
 
     def times(self, count: float) -> "Cost":
         """Return the cost of this many repetitions."""
-        return Cost(round(self.gas * count), round(self.fee * count))
+        gas, fee, feed_gas = (round(amount * count) for amount in (self.gas, self.fee, self.feed_gas))
+        return Cost(gas, fee, self.results * count, self.deliveries * count, feed_gas)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,11 +97,8 @@ def estimate_month(
         return None
     phases, actions = definition.phases, _find_actions(definition)
     routine = [index for index in range(len(phases)) if index not in {*actions, *definition.fallbacks}]
-    executions = sum(
-        _count_executions(schedule, _idle_duration_s(definition, actions)) for schedule in schedules
-    )
-    start = Cost((PAID_START if tariff.has_vault else SCHEDULED_START).gas_at_prices(tariff.storage))
-    fixed = sum((_phase_cost(definition, index, tariff) for index in routine), start)
+    executions = sum(_count_executions(schedule, idle_duration_s(definition)) for schedule in schedules)
+    fixed = sum((_phase_cost(definition, index, tariff) for index in routine), _start_cost(tariff))
     streams = [phases[index] for index in routine if phases[index].is_stream]
     ticking = sum((_stream_cost(stream, tariff) for stream in streams), Cost())
     idle = (fixed + ticking).times(executions)
@@ -98,13 +109,24 @@ def estimate_month(
         action += fixed + Cost(_closing_gas(tariff))
     for stream in streams:
         if stream.consumer is not None:
-            update = Cost(FEED_UPDATE.gas_at_prices(tariff.storage))
+            update_gas = FEED_UPDATE.gas_at_prices(tariff.storage)
+            update = Cost(update_gas, feed_gas=update_gas)
             action += update
             if rule := decode_continuous_metadata(stream.metadata).deliver_when:
                 idle += update.times(len(schedules) * sum(MONTH_S / age_s for age_s in rule.heartbeats_s))
     return MonthlyCosts(
         round(executions), idle, action if action.gas else None, ticking.times(executions).gas
     )
+
+
+def estimate_execution(definition: WorkflowDefinition, tariff: Tariff) -> Cost:
+    """Return the cost of an execution that skips no phase, and whose streams last until their timeouts."""
+    cost = _start_cost(tariff)
+    for index, phase in enumerate(definition.phases):
+        if index not in definition.fallbacks:
+            cost += _phase_cost(definition, index, tariff)
+            cost += _stream_cost(phase, tariff) if phase.is_stream else Cost()
+    return cost
 
 
 def warn_about_idle_runs(workflow: Workflow, month: MonthlyCosts | None) -> Iterable[Finding]:
@@ -145,8 +167,9 @@ def _count_executions(schedule: Schedule, duration_s: int) -> float:
     return min(occurrences, schedule.runs)
 
 
-def _idle_duration_s(definition: WorkflowDefinition, actions: set[int]) -> int:
+def idle_duration_s(definition: WorkflowDefinition) -> int:
     """Return the time that an idle execution spends on ticks, and on conditions that never hold."""
+    actions = _find_actions(definition)
 
     @cache
     def end_s(index: int) -> int:
@@ -175,23 +198,32 @@ def _is_decided_by_results(phase: PhaseDefinition) -> bool:
     )
 
 
+def _start_cost(tariff: Tariff) -> Cost:
+    paid = PAID_START if tariff.terms is None else SPONSORED_START
+    return Cost((paid if tariff.has_vault else SCHEDULED_START).gas_at_prices(tariff.storage))
+
+
 def _phase_cost(definition: WorkflowDefinition, index: int, tariff: Tariff) -> Cost:
     """Return the cost of a phase's result and its delivery."""
     phase = definition.phases[index]
     starts = sum(index in other.dependencies for other in definition.phases)
     gas = submission_gas(tariff.storage, starts, tariff.has_vault)
-    if tariff.has_vault:
+    if tariff.terms is not None:
+        gas += AT_COST_RESULT.gas_at_prices(tariff.storage)
+        gas += AT_COST_STREAM.gas_at_prices(tariff.storage) if phase.is_stream else 0
+    elif tariff.has_vault:
         gas += PAID_RESULT.gas_at_prices(tariff.storage)
-    if phase.consumer is not None and not phase.is_stream:
-        gas += DELIVER.gas_at_prices(tariff.storage)
-    return Cost(gas, tariff.phase_fee)
+    deliveries = int(phase.consumer is not None and not phase.is_stream)
+    return Cost(gas + deliveries * DELIVER.gas_at_prices(tariff.storage), tariff.phase_fee, 1, deliveries)
 
 
 def _stream_cost(stream: PhaseDefinition, tariff: Tariff) -> Cost:
     """Return the fee for all ticks of a stream, and the gas for settling it and refunding the deposit."""
-    if not _closing_gas(tariff) or tariff.stream_rate is None:
-        return Cost()
     ticks, rate = tick_schedule_of(stream.metadata, 0, stream.timeout_s), tariff.stream_rate
+    if tariff.terms is not None:
+        return Cost(fee=ticks.tick_count * tariff.terms.tick_price(ticks.interval_s))
+    if not _closing_gas(tariff) or rate is None:
+        return Cost()
     full_periods = (ticks.tick_count - 1) // rate.period_ticks(ticks.interval_s)
     gas = full_periods * SETTLEMENT.gas_at_prices(tariff.storage) + _closing_gas(tariff)
     return Cost(gas, ticks.tick_count * rate.tick_price(ticks.interval_s))
