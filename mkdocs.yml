@@ -178,6 +178,7 @@ nav:
           - reference/bus.md
           - reference/aggregator.md
           - reference/feed-audit.md
+          - reference/earlier-vaults.md
           - Reason codes: reasons.md
           - reference/metrics.md
           - reference/participation.md
