@@ -1,24 +1,23 @@
-"""What aggregators earn in a template's month under the default fees."""
+"""What each party earns in a template's month under the default fees."""
 
-from hourglass.devtools.bench.monthly_gas import Month
-from hourglass.devtools.bench.template_service import GWEI, Step
+from hourglass.devtools.bench.monthly_gas import BASE_FEES_GWEI, Month
+from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
 
-HIGHEST_GAS_PRICE_WEI = 20 * GWEI
-"""A margin only falls as the gas price rises, so a margin at this price shows one at every lower price."""
+CHEAPEST, DEAREST = (GasMarket(round(gwei * GWEI)) for gwei in (min(BASE_FEES_GWEI), max(BASE_FEES_GWEI)))
+"""Gains are linear in the base fee and the tip, so gains at both ends show gains in between."""
 DESTINATION_PRICE_DIVISOR = 10
 """A destination chain's feed is assumed to get the same updates, at a tenth of the gas price."""
 
 
-def assert_aggregators_earn_only_from_results(month: Month) -> None:
-    """Require a positive margin, and a loss on each call that an aggregator could send more often than needed."""
-    assert month.aggregators_wei + month.net_wei(Step.FEED_UPDATE) // DESTINATION_PRICE_DIVISOR > 0
-    for step in (Step.FEED_UPDATE, Step.SETTLEMENT, Step.REFUND):
+def assert_everybody_gains_but_not_by_sending(month: Month) -> None:
+    """Require a gain for each operator, each aggregator and the AVS, and a loss on each call before the payout."""
+    gains = month.balances
+    updates_wei = month.weights[Step.FEED_UPDATE] * sum(sent.net_wei for sent in month.sent[Step.FEED_UPDATE])
+    assert min(gains.aggregators) + updates_wei // DESTINATION_PRICE_DIVISOR > 0
+    assert min(gains.operators) > 0
+    assert gains.protocol > 0
+    for step in set(Step) - {Step.PAYOUT}:
         assert all(sent.net_wei < 0 for sent in month.sent[step]), step
-    # One bounty pays for a whole execution of a plain phase.
-    start, delivery = (
-        min([0, *(s.net_wei for s in month.sent[step])]) for step in (Step.START, Step.DELIVERY)
-    )
-    for result in month.sent[Step.STREAM_RESULT] + month.sent[Step.ACTION_RESULT]:
-        assert result.net_wei + start + delivery > 0
     balances = month.as_balances()
-    assert abs(sum(balances.values())) < 0.001, "the author pays for everything"
+    parties = "author", "operators", "aggregators", "AVS", "gas", "unpaid"
+    assert abs(sum(balances[party] for party in parties)) < 0.0001, "the author pays for everything"

@@ -1,20 +1,33 @@
-"""The default fees leave aggregators a margin under the fork's gas prices."""
+"""The default fees leave every party a gain under the fork's gas prices."""
 
 from collections.abc import Callable
 
 import pytest
-from margins import HIGHEST_GAS_PRICE_WEI, assert_aggregators_earn_only_from_results
+from margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
 
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, measure_month
+from hourglass.devtools.bench.template_service import GWEI, GasMarket
 
-pytestmark = [pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.processes]
 
 
-@pytest.mark.processes
-async def test_aggregators_earn_from_a_feed_and_a_keeper(on_fork: Callable[[str], None]) -> None:
+async def test_everybody_earns_from_a_feed_and_a_keeper(on_fork: Callable[[str], None]) -> None:
     on_fork("amsterdam")
     for scenario in SCENARIOS:
         if scenario.template in {"price-oracle", "keeper"}:
             # The first execution pays for new storage slots, so a smaller sample would overstate them.
-            month = await measure_month(scenario, HIGHEST_GAS_PRICE_WEI, max_executions=10)
-            assert_aggregators_earn_only_from_results(month)
+            month = await measure_month(scenario, DEAREST, max_executions=7)
+            assert_everybody_gains_but_not_by_sending(month)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("fork", ["prague", "amsterdam"])
+@pytest.mark.parametrize("market", [CHEAPEST, GasMarket.at_price(GWEI // 2), GasMarket(5 * GWEI), DEAREST])
+async def test_everybody_earns_from_each_templates_whole_month(
+    on_fork: Callable[[str], None], fork: str, market: GasMarket
+) -> None:
+    on_fork(fork)
+    for scenario in SCENARIOS:
+        month = await measure_month(scenario, market)
+        assert_everybody_gains_but_not_by_sending(month)
+        assert month.total().gas <= month.as_row()["goal"]
