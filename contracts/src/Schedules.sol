@@ -5,6 +5,7 @@ import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
 import {IWorkflowStateMachine} from "./interfaces/IWorkflowStateMachine.sol";
+import {MachineViews} from "./libraries/MachineViews.sol";
 import {EventSchedule} from "./schedules/EventSchedule.sol";
 import {ScheduleAccount} from "./schedules/ScheduleAccount.sol";
 import {TimedSchedule} from "./schedules/TimedSchedule.sol";
@@ -119,8 +120,8 @@ contract Schedules {
         return _page(_schedules, first, most);
     }
 
-    /// @notice Returns the schedules with a non-zero ether balance among up to `most` schedules, starting at number
-    /// `first`. Timed schedules and event schedules are numbered separately, from 1.
+    /// @notice Returns the schedules that hold ether or that their owner sponsors in the fee vault, among up to `most`
+    /// schedules, starting at number `first`. Timed schedules and event schedules are numbered separately, from 1.
     function funded(uint256 first, uint256 most, bool ofEvents)
         external
         view
@@ -147,7 +148,7 @@ contract Schedules {
             found[i].terms = instance.terms();
             found[i].terms.payload = "";
             found[i].nextAt = instance.nextAt();
-            (found[i].schedule, found[i].owner, found[i].balance) = (asked[i], instance.owner(), asked[i].balance);
+            (found[i].schedule, found[i].owner, found[i].balance) = (asked[i], _ownerOf(asked[i]), asked[i].balance);
             (found[i].limits, found[i].spending) = instance.standing();
         }
     }
@@ -159,7 +160,7 @@ contract Schedules {
             EventSchedule instance = EventSchedule(payable(asked[i]));
             found[i].terms = instance.terms();
             found[i].since = instance.since();
-            (found[i].schedule, found[i].owner, found[i].balance) = (asked[i], instance.owner(), asked[i].balance);
+            (found[i].schedule, found[i].owner, found[i].balance) = (asked[i], _ownerOf(asked[i]), asked[i].balance);
             (found[i].limits, found[i].spending) = instance.standing();
         }
     }
@@ -187,7 +188,7 @@ contract Schedules {
     /// @notice Returns the owner of a schedule created by this contract. For any other account, returns the account
     /// itself.
     function ownerOf(address account) external view returns (address) {
-        return _isOurs[account] ? ScheduleAccount(payable(account)).owner() : account;
+        return _isOurs[account] ? _ownerOf(account) : account;
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
@@ -227,14 +228,34 @@ contract Schedules {
         found = _page(all, first, most);
         balances = new uint256[](found.length);
         uint256 length = 0;
+        address vault = MachineViews.feeVault(machine);
         for (uint256 i = 0; i < found.length; ++i) {
-            if (found[i].balance == 0) continue;
-            (found[length], balances[length]) = (found[i], found[i].balance);
+            address schedule = found[i];
+            if (schedule.balance == 0 && !_isSponsored(vault, schedule)) continue;
+            (found[length], balances[length]) = (schedule, schedule.balance);
             ++length;
         }
         assembly ("memory-safe") {
             mstore(found, length)
             mstore(balances, length)
         }
+    }
+
+    /// @dev Earlier vaults lack the function, and revert.
+    function _isSponsored(address vault, address schedule) private view returns (bool isSponsored) {
+        address owner = _ownerOf(schedule);
+        bytes4 selector = bytes4(keccak256("sponsors(address,address)"));
+        assembly ("memory-safe") {
+            let data := mload(0x40)
+            mstore(data, selector)
+            mstore(add(data, 4), owner)
+            mstore(add(data, 36), schedule)
+            let success := staticcall(gas(), vault, data, 68, data, 32)
+            isSponsored := and(success, eq(mload(data), 1))
+        }
+    }
+
+    function _ownerOf(address schedule) private view returns (address) {
+        return ScheduleAccount(payable(schedule)).owner();
     }
 }

@@ -24,9 +24,23 @@ library MachineViews {
     uint256 private constant UPDATES_WORD = 2;
     uint256 private constant REDUCER_WORD = 5;
 
+    /// @notice Returns the fee vault, or zero if there is none.
+    function feeVault(IWorkflowStateMachine machine) internal view returns (address) {
+        return address(uint160(_word(_read(machine, machine.feeVault.selector, 0, 0), 0)));
+    }
+
+    /// @notice Returns true if a phase has this status.
+    function hasStatus(IWorkflowStateMachine machine, bytes32 executionId, uint256 index, Types.PhaseStatus status)
+        internal
+        view
+        returns (bool)
+    {
+        return _word(_read(machine, machine.getPhaseStatus.selector, executionId, index), 0) == uint256(status);
+    }
+
     /// @notice Returns the number of a workflow's phases.
     function phaseCount(IWorkflowStateMachine machine, bytes32 workflowId) internal view returns (uint32) {
-        return uint32(_word(_read(machine, abi.encodeCall(machine.getWorkflowOptions, (workflowId))), LENGTH_WORD));
+        return uint32(_word(_read(machine, machine.getWorkflowOptions.selector, workflowId, 0), LENGTH_WORD));
     }
 
     /// @notice Returns whether an execution is running, the number of its phases, and the mask of the resolved ones.
@@ -35,7 +49,7 @@ library MachineViews {
         view
         returns (bool isRunning, uint256 count, uint256 resolvedMask)
     {
-        bytes memory execution = _read(machine, abi.encodeCall(machine.getExecution, (executionId)));
+        bytes memory execution = _read(machine, machine.getExecution.selector, executionId, 0);
         isRunning = _word(execution, EXECUTION_STATUS_WORD) == uint256(Types.ExecutionStatus.RUNNING);
         return (isRunning, _word(execution, PHASE_COUNT_WORD), _word(execution, RESOLVED_WORD));
     }
@@ -46,7 +60,7 @@ library MachineViews {
         view
         returns (Types.PhaseType, Types.PhaseStatus, uint256)
     {
-        bytes memory phase = _read(machine, abi.encodeCall(machine.getPhase, (executionId, index)));
+        bytes memory phase = _read(machine, machine.getPhase.selector, executionId, index);
         return (
             Types.PhaseType(_word(phase, TYPE_WORD)),
             Types.PhaseStatus(_word(phase, STATUS_WORD)),
@@ -56,8 +70,8 @@ library MachineViews {
 
     /// @notice Returns the encoded phase definitions of an execution's workflow.
     function definitionsOf(IWorkflowStateMachine machine, bytes32 executionId) internal view returns (bytes memory) {
-        uint256 workflowId = _word(_read(machine, abi.encodeCall(machine.getExecution, (executionId))), WORKFLOW_WORD);
-        return _read(machine, abi.encodeCall(machine.getWorkflowPhases, (bytes32(workflowId))));
+        uint256 workflowId = _word(_read(machine, machine.getExecution.selector, executionId, 0), WORKFLOW_WORD);
+        return _read(machine, machine.getWorkflowPhases.selector, bytes32(workflowId), 0);
     }
 
     /// @notice Returns true if a CONTINUOUS phase is a stream that has `until` and updates no feed.
@@ -76,11 +90,23 @@ library MachineViews {
         }
     }
 
-    function _read(IWorkflowStateMachine machine, bytes memory data) private view returns (bytes memory) {
-        (bool success, bytes memory response) = address(machine).staticcall(data);
-        if (success) return response;
+    /// @dev Calls a view with up to two static arguments. The state machine ignores those that the view does not take.
+    function _read(IWorkflowStateMachine machine, bytes4 selector, bytes32 first, uint256 second)
+        private
+        view
+        returns (bytes memory response)
+    {
         assembly ("memory-safe") {
-            revert(add(response, 32), mload(response))
+            response := mload(0x40)
+            mstore(response, selector)
+            mstore(add(response, 4), first)
+            mstore(add(response, 36), second)
+            let success := staticcall(gas(), machine, response, 68, 0, 0)
+            let data := add(response, 32)
+            mstore(response, returndatasize())
+            returndatacopy(data, 0, returndatasize())
+            if iszero(success) { revert(data, returndatasize()) }
+            mstore(0x40, add(data, returndatasize()))
         }
     }
 

@@ -147,7 +147,7 @@ contract EventSchedule is ScheduleAccount {
             }
             _hasReplaced[key][msg.sender] = true;
         }
-        machine.cancelExecution(executionId);
+        _cancel(executionId);
         return _rerun(payload, gasAtEntry);
     }
 
@@ -230,7 +230,7 @@ contract EventSchedule is ScheduleAccount {
     function _hasResult(Types.ExecutionView memory execution) private view returns (bool) {
         for (uint32 i = 0; i < execution.phaseCount; ++i) {
             bool isResolved = execution.resolvedMask >> i & 1 == 1;
-            if (isResolved && machine.getPhaseStatus(execution.executionId, i) == Types.PhaseStatus.COMPLETED) {
+            if (isResolved && MachineViews.hasStatus(machine, execution.executionId, i, Types.PhaseStatus.COMPLETED)) {
                 return true;
             }
         }

@@ -146,7 +146,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
 
     /// @notice Cancels an execution that this schedule started.
     function cancel(bytes32 executionId) external onlyOwner {
-        machine.cancelExecution(executionId);
+        _cancel(executionId);
     }
 
     /// @notice Collects ether refunds from the fee vault, then sends `amount` wei to the owner. Pass the maximum
@@ -178,6 +178,10 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// @dev Called on creation and on resume. Only occurrences from this point on may become due.
     function _activate() internal virtual;
 
+    function _cancel(bytes32 executionId) internal {
+        machine.cancelExecution(executionId);
+    }
+
     function _isOwnerOrListed(address account) internal view returns (bool) {
         if (account == owner) return true;
         address[] memory aggregators = machine.aggregators();
@@ -204,7 +208,9 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         if (!isRunning) return false;
         for (uint32 i = 0; i < phaseCount; ++i) {
             bool isResolved = resolvedMask >> i & 1 == 1;
-            if (!isResolved && machine.getPhaseStatus(executionId, i) == Types.PhaseStatus.TIMED_OUT) return false;
+            if (!isResolved && MachineViews.hasStatus(machine, executionId, i, Types.PhaseStatus.TIMED_OUT)) {
+                return false;
+            }
         }
         return true;
     }
@@ -276,7 +282,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         if (executionId == 0) return false;
         (bool isRunning, uint256 phaseCount,) = MachineViews.executionSummary(machine, executionId);
         for (uint32 i = 0; i < phaseCount && isRunning; ++i) {
-            if (machine.getPhaseStatus(executionId, i) != Types.PhaseStatus.TIMED_OUT) continue;
+            if (!MachineViews.hasStatus(machine, executionId, i, Types.PhaseStatus.TIMED_OUT)) continue;
             try machine.checkPhaseTimeout(executionId, i) {
                 (isRunning,,) = MachineViews.executionSummary(machine, executionId);
             } catch (bytes memory errorData) {
@@ -291,7 +297,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     }
 
     function _prepareFee(bytes32 workflowId, bytes memory payload, address payer) private returns (uint256) {
-        address vault = machine.feeVault();
+        address vault = MachineViews.feeVault(machine);
         if (vault == address(0) || (payer == address(this) && _sponsoringVault() != address(0))) return 0;
         uint32 phaseCount = MachineViews.phaseCount(machine, workflowId);
         (address token, uint256 total) = IFeeVault(vault).quote(workflowId, address(this), payload, phaseCount);
@@ -317,9 +323,15 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// @dev Returns the fee vault if the owner sponsors this schedule there, and otherwise zero. The owner then pays for
     /// the next start that sends no ether. Earlier vaults lack the function, and revert.
     function _sponsoringVault() private returns (address vault) {
-        vault = machine.feeVault();
-        (bool success, bytes memory answer) = vault.call(abi.encodeCall(ISponsoredStarts.chargeTo, (owner)));
-        if (!success || bytes32(answer) != bytes32(uint256(1))) return address(0);
+        vault = MachineViews.feeVault(machine);
+        (bytes4 selector, address payer) = (ISponsoredStarts.chargeTo.selector, owner);
+        // In assembly, because `Schedules` embeds this code twice and is near the size that can be deployed.
+        assembly ("memory-safe") {
+            mstore(0, selector)
+            mstore(4, payer)
+            let success := call(gas(), vault, 0, 0, 36, 0, 32)
+            vault := mul(vault, and(success, eq(mload(0), 1)))
+        }
     }
 
     /// @dev Reverts unless the balance covers `amount`. Collects refunds from the fee vault first if necessary.
@@ -336,8 +348,12 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// @dev Withdraws the schedule's credit from the current fee vault. Ignores a revert, so that the owner can always
     /// withdraw the remaining balance.
     function _collect(address token) private {
-        address vault = machine.feeVault();
-        if (vault.code.length == 0) return;
-        try IFeeVault(vault).withdraw(token) {} catch {}
+        address vault = MachineViews.feeVault(machine);
+        bytes4 selector = IFeeVault.withdraw.selector;
+        assembly ("memory-safe") {
+            mstore(0, selector)
+            mstore(4, token)
+            pop(call(gas(), vault, 0, 0, 36, 0, 0))
+        }
     }
 }

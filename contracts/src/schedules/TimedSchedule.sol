@@ -109,7 +109,7 @@ contract TimedSchedule is ScheduleAccount {
         if (spending.isPaused) revert Paused();
         if (original != lastExecution || limits.runs == 0 || nextAt == NEVER) revert NotWatching(original);
         uint256 replacedTables = _requireWatching(original);
-        machine.cancelExecution(original);
+        _cancel(original);
         uint256 fee;
         (executionId, fee) = _startExecution(terms());
         if (_requireWatching(executionId) == replacedTables) revert NoNewerTable();
