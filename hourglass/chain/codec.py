@@ -110,6 +110,10 @@ class Contract:
         except ValueError as error:
             raise ValueError(f"invalid return data from {function}: {len(data)} bytes") from error
 
+    def encode_result(self, function: str, *values: Any) -> bytes:
+        """Return the data with which a function returns these values."""
+        return encode(self._functions[function].outputs, values)
+
     def encode_creation_code(self, *arguments: Any) -> bytes:
         """Return the creation bytecode followed by the encoded constructor arguments."""
         return self.bytecode + encode(self.constructor, arguments)

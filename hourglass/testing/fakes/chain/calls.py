@@ -38,6 +38,9 @@ from hourglass.chain.calls import (
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.errors import DefinitionError, RevertedError
 from hourglass.testing.fakes.chain.after_deadline import DeadlineAction, action_after_deadline
+from hourglass.testing.fakes.chain.at_cost.calls import perform_vault_call
+from hourglass.testing.fakes.chain.at_cost.executions import Executions
+from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.cover_rules import CoverCall
 from hourglass.testing.fakes.chain.cover_state import COVER
@@ -158,6 +161,8 @@ class CallExecutor(CallState):
                 RenewalCall(self, self._perform_as_sender, to).execute(call)
             case CallContract(to=to, data=data) if to == METER:
                 MeterCall(self).execute(data)
+            case CallContract(to=to) if to == AT_COST_VAULT:
+                perform_vault_call(self, call, self._perform_as_sender)
             case CallContract(to=to) if to in (VAULT, self.home.state_machine):
                 perform_fee_call(self, call)
             case CallContract(to=to, data=data) if to in self.state.models:
@@ -176,10 +181,13 @@ class CallExecutor(CallState):
             sender,
             gas_price_wei=self.gas_price_wei,
             contracts=self.contracts,
+            base_fee_wei=self.base_fee_wei,
+            origin=self.origin or self.sender,
         )
         inner_call.perform(call)
         self.state = inner_call.state
         self.events += inner_call.events
+        self.gas_used += inner_call.gas_used
 
     def _execute_batch(self, calls: Sequence[Call]) -> None:
         for index, call in enumerate(calls):
@@ -268,6 +276,7 @@ class CallExecutor(CallState):
         if self.sender != execution.initiator:
             raise revert_error("NotTheInitiator", execution.initiator, self.sender)
         self.emit(WorkflowCancelled(execution_id, self.sender))
+        Executions(self).close_if_ended(execution_id)
 
     def _set_paused(self, paused: bool) -> None:
         if self.sender not in self.state.pausers:
@@ -341,6 +350,9 @@ class CallExecutor(CallState):
             )
         )
         self.advance_execution(call.execution_id)
+        if call.execution_id in self.state.at_cost.escrows:
+            Executions(self).settle(call.execution_id, call.phase_index, call.certificate)
+            Executions(self).close_if_ended(call.execution_id)
 
     def _trigger(self, call: Trigger) -> None:
         self._require_unpaused()
@@ -393,6 +405,7 @@ class CallExecutor(CallState):
             case DeadlineAction.SKIP:
                 pass
         self.advance_execution(execution_id)
+        Executions(self).close_if_ended(execution_id)
 
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 

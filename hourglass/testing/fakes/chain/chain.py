@@ -9,12 +9,13 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
+from typing import Any
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
@@ -22,13 +23,17 @@ from hourglass.chain.view_batches import ViewCall
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.at_cost.calls import read_vault
+from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.calls import is_valid_erc1271_signature
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.testing.fakes.chain.fee_rules import installed_vault
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
 from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart, ContractState
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
+from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.abi_signatures import topics_match
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES, RegisteredWorkflow
@@ -81,6 +86,11 @@ class MemoryChain:
     def state_machine(self) -> Address:
         """The address of the ledger's state machine."""
         return self.ledger.home.state_machine
+
+    @property
+    def machine(self) -> Contract:
+        """The state machine's ABI."""
+        return load_contract("WorkflowStateMachine")
 
     @property
     def head_notifier(self) -> None:
@@ -283,6 +293,25 @@ class MemoryChain:
             words.append(data[:WORD_BYTES] if len(data) >= WORD_BYTES else None)
         return words
 
+    async def view(self, contract: Contract, to: Address, function: str, *arguments: Any) -> tuple[Any, ...]:
+        """Call a view and decode the result. Raises ChainError(CONTRACT_MISSING) if it does not match the ABI."""
+        data = await self.call_latest(to, contract.encode_call(function, *arguments))
+        try:
+            return contract.decode_result(function, data)
+        except ValueError as error:
+            raise ChainError(
+                Reason.CONTRACT_MISSING, f"{to} returned an invalid response to {function}."
+            ) from error
+
+    async def view_or_none(self, contract: Contract, to: Address, function: str, *arguments: Any) -> Any:
+        """Call a view that the contract may lack. Return its value, a tuple if it has several, or None."""
+        try:
+            data = await self.call_latest(to, contract.encode_call(function, *arguments))
+        except RevertedError:
+            return None
+        values = contract.decode_result(function, data) if data else (None,)
+        return values[0] if len(values) == 1 else values
+
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the latest block that this endpoint sees."""
         return await self.call_at_block(to, data, self._visible_head.header)
@@ -293,6 +322,10 @@ class MemoryChain:
         mined = self._require_block(block)
         if to == REPORTS and self.ledger.remote_consumers:
             return call_report_of(mined.state, self.ledger.remote_consumers, data)
+        if to == AT_COST_VAULT:
+            return read_vault(CallState(self.ledger.home, mined.state, mined.header, to), data)
+        if to == self.state_machine and data == self.machine.encode_call("feeVault"):
+            return self.machine.encode_result("feeVault", installed_vault(mined.state))
         if to in mined.state.models:
             return mined.state.models[to].view(data, block.timestamp)
         contract = self.ledger.contracts.get(to)
@@ -387,6 +420,8 @@ class MemoryChain:
         With `after_pool`, the simulation runs after the mempool's transactions.
         """
         await self.before("estimate_gas")
+        if self.visible_state.at_cost.escrows:
+            return self.ledger.dry_run(call, sender, self._visible_head, after_pool).gas_used or GAS_USED
         self.ledger.simulate(call, sender, self._visible_head, after_pool)
         return GAS_USED
 
@@ -446,7 +481,8 @@ class MemoryChain:
 
     def _block_logs(self, block: MinedBlock, emitter: Address) -> list[ChainLog]:
         if emitter == self.state_machine:
-            return [raw_log(emitter, logged) for logged in block.events]
+            own = [log for log in block.logs if log.emitter == emitter]
+            return [*(raw_log(emitter, logged) for logged in block.events), *own]
         if emitter == DELIVERIES:
             return [raw_delivery_log(emitter, logged) for logged in block.deliveries]
         return [log for log in block.logs if log.emitter == emitter]

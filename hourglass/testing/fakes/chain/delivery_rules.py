@@ -10,6 +10,7 @@ from hourglass.chain.decoding import format_contract_error
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
+from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ReportedResult
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.transitions import CallState
@@ -110,6 +111,8 @@ def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
     acted = {**state.processed_results, consumer.account: (*before, certified)}
     progress.state = replace(state, delivered=state.delivered | {delivery_key}, processed_results=acted)
     progress.events.append(Delivered(arguments.execution_id, arguments.phase_index, consumer.account))
+    if state.at_cost.is_installed:
+        Balances(progress).pay_delivery(certified.creator, DELIVERIES)
 
 
 def _check_cre_receiver_rules(

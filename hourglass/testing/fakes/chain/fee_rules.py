@@ -1,4 +1,4 @@
-"""Rules of the fake `StreamFeeVault`: its configuration, the charge for an execution, and withdrawals. No I/O."""
+"""The fake state machine's choice of vault, and the rules of the fake `StreamFeeVault`. No I/O."""
 
 from dataclasses import replace
 
@@ -7,8 +7,11 @@ from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.common.keccak import keccak
 from hourglass.extensions.fees.earlier.meter import Bill
+from hourglass.testing.fakes.chain.at_cost.balances import Balances
+from hourglass.testing.fakes.chain.at_cost.executions import Executions
+from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT, START_GAS, UNMEASURED_GAS
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT, FeeState, StoredDeposit
-from hourglass.testing.fakes.chain.rules import revert_error
+from hourglass.testing.fakes.chain.rules import ContractState, revert_error
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
@@ -34,8 +37,36 @@ def perform_fee_call(progress: CallState, call: CallContract) -> None:
             raise ValueError(f"the in-memory fake of the fee vault does not implement {function}")
 
 
+def installed_vault(state: ContractState) -> Address:
+    """Return the vault that new executions pay, or the zero address."""
+    return AT_COST_VAULT if state.at_cost.is_installed else VAULT if state.fees.is_installed else ZERO_ADDRESS
+
+
+def quote_start(state: ContractState, definition: WorkflowDefinition) -> int:
+    """Return the ether that a start must send to the installed vault, unless a balance pays for it."""
+    if state.at_cost.is_installed:
+        return state.at_cost.terms[-1].quote(definition)
+    return quote_execution(state.fees, definition)
+
+
+def prepare_fee(progress: CallState, owner: Address, account: Address, definition: WorkflowDefinition) -> int:
+    """Return the ether that a schedule or renewal account must send, or let its sponsor pay for the next start."""
+    if not progress.state.at_cost.sponsors(owner, account):
+        return quote_start(progress.state, definition)
+    Balances(progress).change(next_payer=owner)
+    return 0
+
+
+def start_cost(progress: CallState, usual_gas: int, max_gas_price_wei: int) -> int:
+    """Return the wei with which a schedule or renewal account reimburses its caller."""
+    if progress.state.at_cost.is_installed:
+        usual_gas = max(usual_gas, START_GAS)
+        progress.gas_used += usual_gas + UNMEASURED_GAS
+    return usual_gas * min(progress.gas_price_wei, max_gas_price_wei)
+
+
 def quote_execution(fees: FeeState, definition: WorkflowDefinition) -> int:
-    """Return the ether that an execution of this workflow must pay."""
+    """Return the ether that an execution of this workflow must pay to the `StreamFeeVault`."""
     if not fees.is_installed:
         return 0
     deposit = fees.rate.deposit_for(definition)
@@ -44,7 +75,7 @@ def quote_execution(fees: FeeState, definition: WorkflowDefinition) -> int:
 
 def require_vault_for_value(progress: CallState, value_wei: int) -> None:
     """Raise RevertedError if ether is sent to a state machine without a vault."""
-    if value_wei and not progress.fees.is_installed:
+    if value_wei and installed_vault(progress.state) == ZERO_ADDRESS:
         raise revert_error("UnexpectedValue", value_wei)
 
 
@@ -55,14 +86,20 @@ def require_admin(progress: CallState, role: str) -> None:
 
 
 def charge_registration(progress: CallState, value_wei: int) -> None:
-    """Credit the sender with any ether that it sent, because registrations are free."""
-    progress.credit(progress.sender, value_wei)
+    """Collect a registration's fee, and credit the sender with the rest. The `StreamFeeVault` takes none."""
+    if progress.state.at_cost.is_installed:
+        Executions(progress).charge_registration(value_wei)
+    else:
+        progress.credit(progress.sender, value_wei)
 
 
 def charge_execution(
     progress: CallState, execution: ExecutionId, definition: WorkflowDefinition, value_wei: int
 ) -> None:
     """Collect a new execution's deposit and open its bill. The sender is credited with any excess."""
+    if progress.state.at_cost.is_installed:
+        Executions(progress).open(execution, definition, value_wei)
+        return
     fees = progress.fees
     due = quote_execution(fees, definition)
     if value_wei < due:
@@ -94,6 +131,8 @@ def debit_balance(progress: CallState, account: Address, balance_wei: int, amoun
     """Return an account's balance after it pays `amount`. If the balance is too low, collect its refunds first."""
     if amount > balance_wei and progress.fees.is_installed:
         balance_wei += withdraw_credit(progress, account)
+    elif amount > balance_wei and progress.state.at_cost.is_installed:
+        balance_wei += Balances(progress).collect(account)
     if amount > balance_wei:
         raise revert_error("DepositTooSmall", amount, balance_wei)
     return balance_wei - amount
@@ -101,9 +140,12 @@ def debit_balance(progress: CallState, account: Address, balance_wei: int, amoun
 
 def _set_vault(progress: CallState, vault: Address) -> None:
     require_admin(progress, "DEFAULT_ADMIN_ROLE")
-    if vault not in (VAULT, ZERO_ADDRESS):
-        raise ValueError(f"the in-memory chain has no fee vault at {vault}; expected {VAULT}")
+    if vault not in (VAULT, AT_COST_VAULT, ZERO_ADDRESS):
+        raise ValueError(
+            f"the in-memory chain has no fee vault at {vault}; expected {VAULT} or {AT_COST_VAULT}"
+        )
     progress.fees = replace(progress.fees, is_installed=vault == VAULT)
+    Balances(progress).change(is_installed=vault == AT_COST_VAULT)
     progress.log("WorkflowStateMachine", progress.home.state_machine, "FeeVaultSet", feeVault=vault)
 
 

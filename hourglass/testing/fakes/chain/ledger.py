@@ -22,6 +22,7 @@ from hourglass.chain.calls import (
     SigningAccount,
     SubmitPhaseResult,
 )
+from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.chain.transactions.plan import TransactionPlan
@@ -30,6 +31,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, LoggedDeliveryEvent
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT, CONTRACT
 from hourglass.testing.fakes.chain.calls import CallExecutor
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
 from hourglass.testing.fakes.chain.report_rules import RemoteConsumers
@@ -52,7 +54,7 @@ GENESIS_TIME = ChainTime(1_700_000_000)
 BLOCK_TIME_S = 1
 """The default number of seconds between two blocks. Block timestamps must strictly increase."""
 GAS_USED = 250_000
-"""The gas that every transaction uses, since the fake does not meter gas."""
+"""The gas of every transaction for which the fake `AtCostVault` has no figure, since the fake does not meter gas."""
 BASE_FEE_WEI = 10**9
 ENOUGH_GAS, ENOUGH_FEE_WEI = 1_000_000, 1_000 * BASE_FEE_WEI
 REPLACEMENT_PERCENT = 110
@@ -229,9 +231,15 @@ class Ledger:
                     machine_events.append(LoggedEvent(*block_ref, index, transaction.tx_hash, event))
             events += machine_events
             logs += self._emitter_logs(transaction, header)
-            cost, reverted = (GAS_USED, self._effective_gas_price(transaction.plan)), tuple(executor.reverted)
             receipt = Receipt(
-                transaction.tx_hash, number, succeeded, *cost, tuple(machine_events), reverted=reverted
+                transaction.tx_hash,
+                number,
+                succeeded,
+                executor.gas_used or GAS_USED,
+                self._effective_gas_price(transaction.plan),
+                tuple(machine_events),
+                credited_wei=_credited_wei(executor),
+                reverted=tuple(executor.reverted),
             )
             receipts.append(receipt)
             self._receipts[transaction.tx_hash] = receipt
@@ -253,6 +261,12 @@ class Ledger:
         If `after_pool` is set and `at` is the head, mempool transactions are applied first. Raises RevertedError if the
         call itself would revert.
         """
+        return tuple(self.dry_run(call, sender, at, after_pool, gas_price_wei).reverted)
+
+    def dry_run(
+        self, call: Call, sender: Address, at: MinedBlock, after_pool: bool = False, gas_price_wei: int = 0
+    ) -> CallExecutor:
+        """Simulate a call as `simulate` does, and return all its effects."""
         state = self._pending_state() if after_pool and at is self.latest_block else at.state
         executor = CallExecutor(
             self.home,
@@ -261,10 +275,11 @@ class Ledger:
             sender,
             code=self.code,
             gas_price_wei=gas_price_wei,
+            base_fee_wei=self.base_fee_wei,
             contracts=self.contracts,
         )
         executor.perform(call)
-        return tuple(executor.reverted)
+        return executor
 
     def simulate_certified_results(
         self, execution_id: ExecutionId, certified: Sequence[PhaseCertificate], at: MinedBlock
@@ -396,6 +411,7 @@ class Ledger:
             code=self.code,
             contracts=self.contracts,
             gas_price_wei=self._refunded_price(transaction.plan),
+            base_fee_wei=self.base_fee_wei,
         )
         executor = new_executor()
         try:
@@ -428,3 +444,14 @@ class Ledger:
     def _block_hash(self, parts: bytes, timestamp: int) -> bytes:
         """A block's hash, different on every fork."""
         return bytes(keccak(parts + timestamp.to_bytes(8, "big") + self._forks.to_bytes(8, "big")))
+
+
+def _credited_wei(executor: CallExecutor) -> int:
+    """Return the ether that the `AtCostVault` credited to a transaction's sender."""
+    logs = (log for log in executor.events if isinstance(log, ChainLog) and log.emitter == AT_COST_VAULT)
+    events = filter(None, (load_contract(CONTRACT).event(list(log.topics), log.data) for log in logs))
+    return sum(
+        fields["amount"]
+        for name, fields in events
+        if name == "Credited" and fields["account"] == executor.sender
+    )

@@ -2,41 +2,31 @@
 
 from collections.abc import Sequence
 from dataclasses import astuple, dataclass, replace
-from typing import NamedTuple
 
-from hourglass.certificate.certification import AnyTable, decode_certificate
-from hourglass.certificate.digests import phase_message_hash
+from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.certificate.slots import phase_slot
 from hourglass.chain.codec import load_contract
-from hourglass.errors import RevertedError
 from hourglass.extensions.fees.earlier.meter import Bill, Period, Progress, StreamId, StreamRate
-from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.fee_rules import require_admin
 from hourglass.testing.fakes.chain.fee_state import METER
-from hourglass.testing.fakes.chain.rules import require_quorum, revert_error, verified_weights
+from hourglass.testing.fakes.chain.rules import revert_error
+from hourglass.testing.fakes.chain.tick_rules import (
+    MAX_WINDOW_S,
+    MIN_WINDOW_S,
+    NOTICE_S,
+    SignedTick,
+    certified_count,
+)
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, Round, Tick
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.series import interval_of
-from hourglass.workflow.streams import COUNT_BYTES, FINAL_MARGIN_S, HEADER_BYTES, StreamFormat
+from hourglass.workflow.streams import FINAL_MARGIN_S
 
-NOTICE_S = 30
-"""Seconds after an execution's end in which certified ticks are still charged."""
-MIN_WINDOW_S, MAX_WINDOW_S = 60, 7 * 86_400
 STREAM_END = 0
 """The key in `StoredStream.reported` for a stream's end. No period ends at tick 0."""
-
-
-class SignedTick(NamedTuple):
-    """The contract's `SignedTick`."""
-
-    tick: Tick
-    round: Round
-    value: bytes
-    certificate: bytes
 
 
 @dataclass(slots=True)
@@ -101,7 +91,7 @@ class MeterCall:
         before = self.call.fees.stream(stream).progress
         if not before.interval_s:
             before = self._begin(stream, phase, table)
-        count = self._certified_count(started, phase, table, signed)
+        count = certified_count(self.call, started, phase, signed)
         last_tick = min(signed.tick, self._due_ticks(started, before.interval_s))
         if count == before.count or last_tick <= before.last_tick:
             raise revert_error("NoNewTicks", before.ticks)
@@ -120,29 +110,6 @@ class MeterCall:
         price = fees.bills[stream.execution].rate.tick_price(interval_s)
         per_tick = price - fees.protocol_share(price)
         return Progress(table.reference_timestamp, len(table.operators), interval_s, 0, 0, 0, per_tick)
-
-    def _certified_count(
-        self, started: PhaseStarted, phase: PhaseDefinition, table: AnyTable, signed: SignedTick
-    ) -> int:
-        if not signed.tick or len(signed.value) < HEADER_BYTES or signed.value[0] not in tuple(StreamFormat):
-            raise revert_error("TickNotCertified", signed.tick)
-        try:
-            certificate = decode_certificate(table, signed.certificate)
-        except ValueError as error:
-            raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
-        home, operator_set = self.call.home, started.operator_set
-        slot = (
-            phase_slot(home.chain_id, home.state_machine, started).at_tick(signed.tick).in_round(signed.round)
-        )
-        expected = phase_message_hash(slot, operator_set, started.inputs_hash, signed.value)
-        if (certificate.message_hash, certificate.reference_timestamp) != (
-            expected,
-            table.reference_timestamp,
-        ):
-            raise revert_error("TickNotCertified", signed.tick)
-        weights = verified_weights(self.call.state, operator_set, certificate, self.call.now, home.backend)
-        require_quorum(*weights, phase.consensus_threshold)
-        return int.from_bytes(signed.value[HEADER_BYTES - COUNT_BYTES : HEADER_BYTES], "big")
 
     def _due_ticks(self, started: PhaseStarted, interval_s: int) -> int:
         now, ended_at = self.call.now, self.call.fees.deposits[started.execution_id].ended_at

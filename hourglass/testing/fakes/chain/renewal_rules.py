@@ -8,7 +8,8 @@ from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.testing.fakes.chain.fee_rules import debit_balance, quote_execution
+from hourglass.testing.fakes.chain.at_cost.balances import Balances
+from hourglass.testing.fakes.chain.fee_rules import debit_balance, prepare_fee, start_cost
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.schedule_rules import DAY_S, overdue_phases
 from hourglass.testing.fakes.chain.schedule_state import (
@@ -77,7 +78,7 @@ class RenewalCall:
         version = progress.state.versions[account.owner, name]
         latest = workflow_id(home.chain_id, home.state_machine, account.owner, name, version)
         definition = progress.state.workflows[latest].definition
-        fee = quote_execution(progress.fees, definition)
+        fee = prepare_fee(progress, account.owner, self.address, definition)
         self._pay(fee)
         self.perform(self.address, ExecuteWorkflow(latest, old.payload, fee))
         if not definition.has_only_streams:
@@ -86,9 +87,12 @@ class RenewalCall:
         table = self._record_new_tables(name, old, new)
         if not table:
             raise revert_error("NoNewerTable")
-        gas_wei = REIMBURSED_GAS * min(progress.gas_price_wei, account.limits.max_gas_price_wei)
+        gas_wei = start_cost(progress, REIMBURSED_GAS, account.limits.max_gas_price_wei)
         self._spend(fee + gas_wei)
-        self._pay(gas_wei)
+        if progress.state.at_cost.sponsors(account.owner, self.address):
+            Balances(progress).pay(account.owner, self.address, gas_wei | 1)
+        else:
+            self._pay(gas_wei)
         fields = {"referenceTimestamp": table, "caller": progress.sender, "spent": fee + gas_wei}
         progress.log(
             "RenewalAccount",

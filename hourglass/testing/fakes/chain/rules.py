@@ -18,6 +18,7 @@ from hourglass.certificate.table_rule import table_lifetime
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
 from hourglass.errors import PointError, RefusedError, RevertedError
+from hourglass.testing.fakes.chain.at_cost.state import VaultState
 from hourglass.testing.fakes.chain.consumers import ReportedResult
 from hourglass.testing.fakes.chain.cover_state import CoverState
 from hourglass.testing.fakes.chain.fee_state import FeeState
@@ -126,6 +127,7 @@ class ContractState:
     starters: frozenset[tuple[Address, Address]] = frozenset()
     """Pairs of a creator and an account that the creator trusts to start executions."""
     fees: FeeState = field(default_factory=FeeState)
+    at_cost: VaultState = field(default_factory=VaultState)
     renewal_accounts: Mapping[Address, StoredRenewalAccount] = field(default_factory=dict)
     models: Mapping[Address, "ContractModel"] = field(default_factory=dict)
     """Further contracts that a simulation has deployed."""

@@ -15,7 +15,8 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.chain.fee_rules import debit_balance, quote_execution
+from hourglass.testing.fakes.chain.at_cost.balances import Balances
+from hourglass.testing.fakes.chain.fee_rules import debit_balance, prepare_fee, start_cost
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.schedule_state import (
     SCHEDULES,
@@ -327,7 +328,8 @@ class ScheduleCall:
         newest = workflow_id(
             settings.chain_id, settings.state_machine, record.creator, record.workflow, version
         )
-        fee = quote_execution(self.progress.fees, self.progress.state.workflows[newest].definition)
+        definition = self.progress.state.workflows[newest].definition
+        fee = prepare_fee(self.progress, record.owner, self.address, definition)
         self._pay(fee)
         self.perform(self.address, ExecuteWorkflow(newest, payload, fee))
         started = next(
@@ -339,9 +341,12 @@ class ScheduleCall:
 
     def _settle(self, fee: int) -> int:
         """Refund the caller's gas. Count the gas and the fee against the daily limit, and return their sum."""
-        gas_wei = REIMBURSED_GAS * min(self.progress.gas_price_wei, self._schedule.limits.max_gas_price_wei)
+        gas_wei = start_cost(self.progress, REIMBURSED_GAS, self._schedule.limits.max_gas_price_wei)
         self._spend(fee + gas_wei)
-        self._pay(gas_wei)
+        if self.progress.state.at_cost.sponsors(self._schedule.owner, self.address):
+            Balances(self.progress).pay(self._schedule.owner, self.address, gas_wei | 1)
+        else:
+            self._pay(gas_wei)
         return fee + gas_wei
 
     def _pay(self, amount: int) -> None:

@@ -68,6 +68,11 @@ class CallState:
     """The reverted calls of a batch."""
     contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
     """The mock contracts, by address. The fake state machine calls them only to verify ERC-1271 approvals."""
+    base_fee_wei: int = 0
+    origin: Address | None = None
+    """The transaction's sender, if this is an internal call."""
+    gas_used: int = 0
+    """The gas of the calls that the `AtCostVault` has measured."""
 
     @property
     def now(self) -> ChainTime:
@@ -75,6 +80,19 @@ class CallState:
         return self.block.timestamp
 
     # ── Look-ups ──────────────────────────────────────────────────────────────────────────────────────
+
+    def has_code(self, account: Address) -> bool:
+        """Return True if the account is a contract."""
+        state = self.state
+        kinds = (
+            state.schedules,
+            state.renewal_accounts,
+            state.cover.buyers,
+            state.models,
+            self.code,
+            self.contracts,
+        )
+        return any(account in contracts for contracts in kinds)
 
     def execution(self, execution_id: ExecutionId) -> ExecutionState:
         """Return an execution's state. Raises RevertedError if the ID is unknown."""
