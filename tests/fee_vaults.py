@@ -11,6 +11,7 @@ from hourglass.chain.fees.vault import FeeSchedule, FeeVault
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
+from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.workflow.identifiers import Address
 
 RECIPIENT = Address(b"\x7e" * 20)
@@ -37,12 +38,12 @@ async def raise_base_fee(chain: EvmChain) -> None:
     await chain.rpc.request("evm_mine")
 
 
-async def open_vault(chain: EvmChain, admin: SigningAccount, schedule: FeeSchedule = PRICES) -> FeeVault:
+async def open_vault(chain: EvmChain, admin: SigningAccount, schedule: FeeSchedule = PRICES) -> EarlierVault:
     """Deploy a vault, set its prices, and have the state machine's new executions pay into it. The endpoint holds the
     admin's key, as anvil does."""
     (verifier,) = await chain.view(chain.machine, chain.state_machine, "verifier")
     code = load_contract("FeeVault").encode_creation_code(str(chain.state_machine), verifier)
-    vault = FeeVault(chain, await create(chain, admin, code))
+    vault = EarlierVault(chain, await create(chain, admin, code))
     await set_schedule(vault, admin, schedule)
     chosen = chain.machine.encode_call("setFeeVault", str(vault.address))
     await TransactionSender(chain, admin).send(CallContract(chain.state_machine, chosen))
@@ -66,4 +67,4 @@ async def create(chain: EvmChain, admin: SigningAccount, code: bytes) -> Address
 
 async def set_schedule(vault: FeeVault, admin: SigningAccount, schedule: FeeSchedule) -> None:
     """Charge so from now on."""
-    await TransactionSender(vault.chain, admin).send(vault.build_set_schedule_call(schedule))
+    await TransactionSender(vault.chain, admin).send(EarlierVault.of(vault).build_set_schedule_call(schedule))

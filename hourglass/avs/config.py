@@ -11,6 +11,7 @@ from hourglass.avs.values import AddressList, Amount, ApiUrl, BusUrl, Curve, Nam
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
 from hourglass.chain.fees.terms import Terms
+from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.extensions.fees.earlier.meter import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S, StreamRate
@@ -22,6 +23,16 @@ MAX_OPERATORS = 100
 MAX_AGGREGATORS = 32
 MAX_FEE = 2**96 - 1
 AT_COST_MAX_GAS_PRICE = 500 * 10**9
+AT_COST_BITS = {"phase_fee": 64, "stream_fee_per_tick": 56, "stream_fee_per_second": 48, "max_gas_price": 48}
+"""The widths of the fields of `AtCostVault.Terms` that are narrower than those of earlier vaults."""
+EARLIER_SETTINGS = {
+    "token": "the vault takes only ether",
+    "submitter_bounty": "aggregators get their gas and a share of the fees",
+    "gas_rate": "gas is reimbursed in ether, at cost",
+    "stream_gas_allowance": "a stream's result settles its ticks",
+    "stream_period_s": "a stream's result settles its ticks",
+}
+"""The fee settings of earlier vaults, and why each does not apply with `at_cost`."""
 SLASHABLE_S = 14 * DAY_S
 """EigenLayer's deallocation delay on Ethereum. Stake that began to leave this long ago cannot be slashed."""
 EXECUTION_S = 3_600
@@ -165,12 +176,12 @@ class FeesConfig(StrictModel):
 
     at_cost: bool = False
     """Charge gas at cost from each payer's balance, and pay operators weekly. `avs init` sets it. Without it, the AVS
-    uses the earlier vault, which also takes tokens.
+    uses the earlier vault, which also takes tokens. A change replaces the vault while services run.
     """
     gas_deposit: Amount = Field(default=4 * 10**16, gt=0, lt=2**64)
     """With `at_cost`, what an initiator without a balance sends for each phase's gas. The unused part returns."""
     token: NonZeroAddress | None = None
-    """The ERC-20 token in which fees are paid. Default: ether."""
+    """Without `at_cost`, the ERC-20 token in which fees are paid. Default: ether."""
     workflow_fee: Amount = Field(default=0, le=MAX_FEE)
     """The fee for registering a workflow, which goes to `protocol_recipient`."""
     phase_fee: Amount = Field(default=0, le=MAX_FEE)
@@ -182,11 +193,13 @@ class FeesConfig(StrictModel):
     protocol_recipient: NonZeroAddress | None = None
     """The account that receives the AVS's share. Default: the owner."""
     submitter_bounty: Amount = Field(default=0, le=MAX_FEE)
-    """The aggregator's reward for each certificate, on top of its gas."""
+    """Without `at_cost`, the aggregator's reward for each certificate, on top of its gas."""
     max_gas_price: Amount = Field(default=50 * 10**9, lt=2**64)
     """The highest gas price, in wei, at which an aggregator is reimbursed. With `at_cost`, the default is 500 gwei."""
     gas_rate: Amount | None = Field(default=None, le=MAX_FEE)
-    """Token units paid per ether of gas cost. Default: full reimbursement with ether, and none with a token."""
+    """Without `at_cost`, the token units paid per ether of gas cost. Default: full reimbursement with ether, and none
+    with a token.
+    """
     stream_fee_per_tick: Amount = Field(default=0, le=MAX_FEE)
     """The price of one certified tick of a stream, which pays for the operators' work."""
     stream_fee_per_second: Amount = Field(default=0, le=MAX_FEE)
@@ -194,13 +207,13 @@ class FeesConfig(StrictModel):
     phase fee.
     """
     stream_gas_allowance: Amount = Field(default=0, le=MAX_FEE)
-    """The most that an aggregator is reimbursed for one settlement of a stream."""
+    """Without `at_cost`, the most that an aggregator is reimbursed for one settlement of a stream."""
     stream_period_s: int = Field(default=DEFAULT_PERIOD_S, gt=0, lt=2**32)
-    """The least time that one settlement covers, for a stream that ticks each second. A slower stream is settled once
-    its ticks cost as much.
+    """Without `at_cost`, the least time that one settlement covers, for a stream that ticks each second. A slower
+    stream is settled once its ticks cost as much.
     """
     stream_window_s: int = Field(default=DEFAULT_WINDOW_S, ge=60, le=7 * DAY_S)
-    """The time after an execution's end in which aggregators can settle its streams."""
+    """The time after an execution's end in which aggregators can recount or settle its streams."""
 
     @property
     def stream_rate(self) -> StreamRate:
@@ -228,6 +241,47 @@ class FeesConfig(StrictModel):
             Address.parse(self.protocol_recipient) if self.protocol_recipient else owner,
             self.workflow_fee,
         )
+
+    def schedule(self, owner: Address) -> FeeSchedule:
+        """Return the settings as an earlier vault stores them. `owner` is the default recipient."""
+        default_recipient = owner if self.workflow_fee or self.protocol_bps else None
+        default_rate = 0 if self.token else 10**18
+        return FeeSchedule(
+            Address.parse(self.token) if self.token else None,
+            self.workflow_fee,
+            Address.parse(self.pricer) if self.pricer else None,
+            self.phase_fee,
+            Address.parse(self.protocol_recipient) if self.protocol_recipient else default_recipient,
+            self.protocol_bps,
+            self.max_gas_price,
+            self.submitter_bounty,
+            default_rate if self.gas_rate is None else self.gas_rate,
+        )
+
+    @model_validator(mode="after")
+    def _check_kind(self) -> Self:
+        fields = type(self).model_fields
+        changed = {name for name, field in fields.items() if getattr(self, name) != field.default}
+        if not self.at_cost:
+            if "gas_deposit" in changed:
+                raise ValueError(
+                    "`gas_deposit` applies only with `at_cost: true`: set that, or remove `gas_deposit`"
+                )
+            return self
+        if unused := [f"`{name}` ({why})" for name, why in EARLIER_SETTINGS.items() if name in changed]:
+            raise ValueError(
+                f"with `at_cost: true`, remove {', '.join(unused)}. To keep the earlier vault, set `at_cost: false`"
+            )
+        for name, bits in AT_COST_BITS.items():
+            if (value := getattr(self, name)) >= 2**bits:
+                raise ValueError(
+                    f"`{name}` is {value:,} wei, but with `at_cost` it is at most {2**bits - 1:,} wei: lower it"
+                )
+        if not self.max_gas_price:
+            raise ValueError(
+                "`max_gas_price` is 0, but with `at_cost` gas must be reimbursed: remove the setting"
+            )
+        return self
 
     @model_validator(mode="after")
     def _check_gas_rate(self) -> Self:

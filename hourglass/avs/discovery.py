@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain
 from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.fee_contracts import place_fee_vault
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.record import Record
 from hourglass.avs.slashing_contracts import place_slashing
@@ -117,27 +118,7 @@ async def _place_on_source(deployment: AvsDeployment) -> None:
     if config.chains:
         site.place("reports", "Reports", str(machine), deliveries)
     if config.fees:
-        await _place_fee_vault(site, machine, config.fees.at_cost)
-
-
-async def _place_fee_vault(site: Site, machine: Address, at_cost: bool) -> None:
-    vault = await site.read(MACHINE, machine, "feeVault", default=ZERO_ADDRESS)
-    if vault != ZERO_ADDRESS:
-        site.addresses.setdefault("fee_vault", vault)
-    if "fee_vault" not in site.addresses and at_cost:
-        starts = site.place("vault_starts", "VaultStarts", str(machine))
-        recounts = site.place("vault_recounts", "VaultRecounts", str(machine))
-        keys = str(site.eigenlayer("key_registrar"))
-        payouts = site.place("vault_payouts", "VaultPayouts", str(machine), keys)
-        site.place("fee_vault", "AtCostVault", str(machine), starts, recounts, payouts)
-    elif "fee_vault" not in site.addresses:
-        keys = str(site.eigenlayer("key_registrar"))
-        meter = site.place("stream_meter", "StreamMeter", str(machine), keys)
-        site.place("fee_vault", "StreamFeeVault", str(machine), keys, meter)
-    elif adopted := await site.chain.view_or_none(
-        load_contract("StreamFeeVault"), site.addresses["fee_vault"], "meter"
-    ):
-        site.addresses["stream_meter"] = adopted
+        await place_fee_vault(site, config.fees)
 
 
 async def _place_registrar(deployment: AvsDeployment) -> None:

@@ -15,12 +15,17 @@ from hourglass.chain.block_time import measure_block_time_s
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.operator_keys import OperatorKeys
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError
-from hourglass.operations.pay.claims import collect, decline_unprofitable, find_unclaimed
+from hourglass.extensions.fees.earlier.claims import decline_unprofitable, find_unclaimed
+from hourglass.extensions.fees.earlier.vault import EarlierVault
+from hourglass.operations.pay.claims import collect
 from hourglass.operations.pay.credit import find_vaults, withdraw_credit
+from hourglass.operations.pay.earnings import find_pending_shares
 from hourglass.operations.payer import Payer
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe_mode import is_simulated_on
@@ -210,7 +215,16 @@ class Leaving:
             return
         with self.progress.step("Finding the shares"):
             for vault in (vaults := await find_vaults(chain)):
-                claims += await find_unclaimed(vault, operator, await chain.start_block())
+                first = await chain.start_block()
+                if not isinstance(vault, AtCostVault):
+                    claims += await find_unclaimed(EarlierVault.of(vault), operator, first)
+                elif pending := sum(
+                    share.wei or 0 for share in await find_pending_shares(vault, operator, first)
+                ):
+                    self.progress.note(
+                        f"The operator has earned up to {ETHER.format_amount(pending)} more. The weekly payouts send "
+                        "it, also after the operator has left."
+                    )
         claims = decline_unprofitable(claims, gas_price_wei)
         if payer is not None:
             claims = await collect(payer, claims, gas_price_wei)

@@ -18,6 +18,8 @@ class ChainRecord(StrictModel):
     """The recorded state of one chain."""
 
     contracts: Contracts = Contracts()
+    vault_modules: dict[str, NonZeroAddress] | None = None
+    """The modules of an at-cost vault by role, for reviewers. The vault's own code pins them."""
     owners: AddressList = ()
     """The timelock's proposers at the last `apply`. A timelock cannot list them."""
     first_block: int | None = Field(default=None, ge=0)

@@ -349,12 +349,15 @@ class Client(ReleaseMethods, ServiceMethods):
     ) -> Execution:
         """Start an execution, pay its fee, and wait until the transaction is mined.
 
+        If the account has a daily budget in the fee vault and `max_fee` is None, its balance there pays. Otherwise the
+        transaction sends the fee and a deposit for gas. Whatever the execution does not use returns.
+
         Args:
             workflow: The workflow to execute. Its definition must match the latest registered version.
             payload: The execution's input, which handlers read as `ctx.payload`. A frozen dataclass is ABI-encoded, and
                 handlers read it with `ctx.payload_as`.
             creator: The address that registered the workflow. Defaults to the client's account.
-            max_fee: The maximum execution fee, in ether or whole tokens, such as "0.01". None sets no limit.
+            max_fee: The most that the start may send, in ether or whole tokens, such as "0.1". None sets no limit.
             release: The digest of the release that the latest version must run. By default any release is accepted,
                 because operators run the published handlers, not those of `workflow`.
 
@@ -363,7 +366,7 @@ class Client(ReleaseMethods, ServiceMethods):
 
         Raises:
             ConfigError: The client is read-only, the workflow is not registered, its latest version has a different
-                definition or release, or the fee exceeds `max_fee`.
+                definition or release, the fee exceeds `max_fee`, or the balance or the daily budget is too low.
             ChainError: An RPC request or the transaction failed, or an operator set has no valid operator table.
         """
         payer = self._payer
@@ -371,7 +374,9 @@ class Client(ReleaseMethods, ServiceMethods):
         if release is not None and release_of(registered.definition) != parse_digest(release):
             detail = f"Version {registered.version} of {workflow.name!r} does not run release {release}."
             raise ConfigError(Reason.RELEASE_DIFFERS, detail)
-        started = await start(payer.chain, payer.sender, registered, payload_bytes(payload), max_fee)
+        started = await start(
+            payer.chain, payer.sender, registered, payload_bytes(payload), max_fee, payer.progress.fee
+        )
         return Execution(started, workflow, self._connection)
 
     def execution(self, workflow: Workflow, execution_id: str | bytes) -> Execution:

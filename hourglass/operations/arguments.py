@@ -2,14 +2,14 @@
 
 from typing import TYPE_CHECKING
 
+from hourglass.chain.execution_workflow import fetch_execution_workflow as fetch_execution_workflow
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.durations import whole_seconds
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import PhaseIndex
 
 # Shell completion loads this module and must stay fast.
 if TYPE_CHECKING:
-    from hourglass.chain.port import Chain
-    from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+    from hourglass.workflow.definition import WorkflowDefinition
 
 
 def parse_duration_option(text: object, option: str) -> int:
@@ -52,12 +52,3 @@ def select_stream_phase(definition: "WorkflowDefinition", phase_name: str | None
     raise invalid_config_error(
         f'{subject} is {"not a" if phase_name else "a"} stream: streams need `keep="latest"`.'
     )
-
-
-async def fetch_execution_workflow(chain: "Chain", execution: ExecutionId) -> "RegisteredWorkflow":
-    """Return the workflow that an execution runs. Raises ConfigError(UNKNOWN_NAME) for an unknown execution."""
-    view = await chain.execution(execution)
-    found = None if view is None else await chain.workflow(view.workflow_id)
-    if found is None:
-        raise unknown_name_error(f"The chain has no execution 0x{execution.hex()}.")
-    return found

@@ -1,13 +1,16 @@
 """Checks and pays fees, in ether or in the fee vault's token."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.tokens import build_approval_calls, read_currency
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.tokens import ETHER, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.errors import ConfigError
+from hourglass.errors import ConfigError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
 
 FeeCallback = Callable[[str], None]
@@ -54,3 +57,95 @@ async def prepare_fee_payment(
     for call in await build_approval_calls(chain, price.token, sender.account.address, spender, price.amount):
         await sender.send(call)
     return 0, formatted_price
+
+
+@dataclass(frozen=True, slots=True)
+class StartPayment:
+    """How an account pays for a start."""
+
+    price: Price
+    """What the start sends, or approves if it is in a token. Zero if the account's balance pays."""
+    description: str
+    """The fee as text, or an empty string if the start is free."""
+
+
+async def plan_start_payment(
+    chain: EvmChain,
+    vault: FeeVault,
+    workflow: RegisteredWorkflow,
+    account: Address,
+    payload: bytes,
+    max_fee: str | None,
+) -> StartPayment:
+    """Decide how an account pays for its own start. Sends nothing.
+
+    The account's balance in the vault pays if it has a budget. With `max_fee`, the start sends the quote instead,
+    because an execution that a balance pays for can take more than it locked when gas becomes expensive.
+
+    Raises:
+        ConfigError: The quote exceeds `max_fee` (FEE_NOT_MET), or the balance or the budget is too low
+            (BALANCE_SPENT).
+        ChainError: A request failed, or the pricer rejects the start.
+    """
+    phases, at_cost = len(workflow.definition.phases), await AtCostVault.at(chain, vault.address)
+    if at_cost is not None and max_fee is None and (await at_cost.account(account)).budget:
+        base_fee_wei = (await chain.fees()).base_fee_wei
+        try:
+            locked = await at_cost.check_start(
+                account, workflow.workflow_id, account, payload, phases, base_fee_wei
+            )
+        except RevertedError as error:
+            if error.reason is not Reason.BALANCE_SPENT:
+                raise
+            raise await _explain_shortage(at_cost, account, error) from error
+        text = f"{ETHER.format_amount(locked)} of the balance is locked. What the execution does not use returns."
+        return StartPayment(Price(None, 0), text)
+    price = await vault.quote(workflow.workflow_id, account, payload, phases)
+    deposit_wei = 0 if at_cost is None else (await at_cost.terms()).gas_deposit * phases
+    deposit = f"{ETHER.format_amount(deposit_wei)} of it is a deposit for gas"
+    try:
+        text = await check_fee_limit(chain, price, max_fee)
+    except ConfigError as error:
+        if deposit_wei and error.reason is Reason.FEE_NOT_MET:
+            error.advice += (
+                f" {deposit}, whose unused part returns. Without a limit, a balance with a daily budget pays "
+                "instead: see `hourglass fees deposit`."
+            )
+        raise
+    if deposit_wei:
+        how = ", as a credit in the vault" if await chain.has_code(account) else ""
+        text += f". {deposit}. What the execution does not use returns{how}."
+    return StartPayment(price, text if price.amount else "")
+
+
+async def _explain_shortage(vault: AtCostVault, account: Address, cause: RevertedError) -> ConfigError:
+    standing, show = await vault.account(account), ETHER.format_amount
+    problems = {
+        "BalanceTooLow": f"its balance of {show(standing.balance)} is too low",
+        "BudgetSpent": f"it has spent {show(standing.spent_today)} of today's budget of {show(standing.budget)}",
+    }
+    problem = problems.get(
+        cause.error_name or "",
+        f"its executions could cost more in a day than its budget of {show(standing.budget)}",
+    )
+    error = ConfigError(
+        Reason.BALANCE_SPENT, f"{account} cannot pay for the start: {problem}. {cause.detail}"
+    )
+    error.advice += " To pay from the wallet instead, set a limit: --max-fee, or `max_fee` in Python."
+    return error
+
+
+async def pay_for_start(
+    sender: TransactionSender,
+    vault: FeeVault,
+    payment: StartPayment,
+    tell: FeeCallback,
+    taken_by: Address | None = None,
+) -> int:
+    """Report the payment, approve it as `prepare_fee_payment` does, and return the wei to send with the start."""
+    if payment.description:
+        tell(payment.description)
+    value_wei, _ = await prepare_fee_payment(
+        vault.chain, sender, vault, payment.price, None, ignore_fee, taken_by
+    )
+    return value_wei

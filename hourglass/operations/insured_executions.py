@@ -2,13 +2,14 @@
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import ExecutionView
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.insurance.contract import EvmCover, build_account_call, started_execution_id
-from hourglass.operations.fees import prepare_fee_payment
+from hourglass.operations.fees import pay_for_start, plan_start_payment
 from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -27,18 +28,20 @@ async def start_insured_execution(
     account = await cover.buyer_account_address(payer.address)
     vault = await FeeVault.find(chain)
     if vault is not None:
-        phases = len(workflow.definition.phases)
-        price = await vault.quote(workflow.workflow_id, account, payload, phases)
-        fee_wei, _ = await prepare_fee_payment(
-            chain, payer.sender, vault, price, max_fee, payer.progress.fee, taken_by=account
-        )
+        payment = await plan_start_payment(chain, vault, workflow, account, payload, max_fee)
+        fee_wei = await pay_for_start(payer.sender, vault, payment, payer.progress.fee, taken_by=account)
     await _authorize_insurance_account(payer, workflow.creator, account)
     call = cover.build_start_call(offer, amount_wei, payload, fee_wei)
     receipt = await payer.send(call, f"Starting {workflow.definition.name}")
     payer.progress.note(
         f"Covered for {ETHER.format_amount(amount_wei)}: {ETHER.format_amount(offer.premium_wei(amount_wei))}"
     )
-    return started_execution_id(receipt)
+    execution = started_execution_id(receipt)
+    if vault is not None and await AtCostVault.at(chain, vault.address):
+        payer.progress.note(
+            f"→ Once it has ended, `hourglass cover claim 0x{execution.hex()}` returns the unused gas deposit."
+        )
+    return execution
 
 
 async def _authorize_insurance_account(payer: Payer, creator: Address, account: Address) -> None:

@@ -19,6 +19,7 @@ from hourglass.extensions.delivery.contracts.remote_consumers import (
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.consumer_lookup import find_unlisted_destinations
 from hourglass.operations.fees import check_fee_limit, prepare_fee_payment
+from hourglass.operations.pay.delivery_gas import sponsor_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import admit
 from hourglass.operations.review.network_checks import operator_sets_of
@@ -119,11 +120,13 @@ async def register(
                 gas_used += await set_remote_consumers(
                     sender, reports, latest.workflow_id, definition, destinations
                 )
+                gas_used += await sponsor_deliveries(payer, definition)
                 return _build_registration(latest, False, gas_used)
         value_wei, fee = await _prepare_fee(payer, max_fee)
         registered = await register_next(sender, definition, trigger_sources, value_wei)
         consumer_gas = await set_consumers(sender, deliveries, registered.event.workflow_id, definition)
         consumer_gas += await set_remote_consumers(sender, reports, registered.event.workflow_id, definition)
+        consumer_gas += await sponsor_deliveries(payer, definition)
     return _build_registration(registered.event, True, registered.gas_used + consumer_gas, fee)
 
 

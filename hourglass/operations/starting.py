@@ -5,7 +5,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.operations.fees import FeeCallback, ignore_fee, prepare_fee_payment
+from hourglass.operations.fees import FeeCallback, ignore_fee, pay_for_start, plan_start_payment
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
@@ -21,15 +21,14 @@ async def start(
 ) -> ExecutionId:
     """Pay the fee, start an execution and return its ID.
 
-    Raises ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`. Raises ChainError if a request fails, or with
-    TABLE_DISABLED if an operator table cannot currently certify results.
+    Raises ConfigError as `plan_start_payment` does. Raises ChainError if a request fails, or with TABLE_DISABLED if an
+    operator table cannot currently certify results.
     """
     await require_valid_tables(chain, workflow)
     vault, value_wei = await FeeVault.find(chain), 0
     if vault is not None:
-        phases = len(workflow.definition.phases)
-        price = await vault.quote(workflow.workflow_id, sender.account.address, payload, phases)
-        value_wei, _ = await prepare_fee_payment(chain, sender, vault, price, max_fee, tell)
+        payment = await plan_start_payment(chain, vault, workflow, sender.account.address, payload, max_fee)
+        value_wei = await pay_for_start(sender, vault, payment, tell)
     receipt = await sender.send(ExecuteWorkflow(workflow.workflow_id, payload, value_wei))
     (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
     return started.execution_id

@@ -9,10 +9,11 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, WorkflowId
 
 CONTRACT = "AtCostVault"
 MAX_BUDGET_WEI = 2**80 - 1
+MAX_PHASE_FEE_WEI = 2**64 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +63,27 @@ class AtCostVault(FeeVault):
     async def terms(self) -> Terms:
         """Return the terms for executions that start now."""
         return Terms(*await self.read_one("terms"))
+
+    async def terms_of(self, execution: ExecutionId) -> Terms:
+        """Return the terms under which an execution started."""
+        _payer, _token, terms_id, *_ = await self.read_one("escrowOf", execution)
+        return Terms(*await self.read_one("termsAt", terms_id))
+
+    async def locked(self, account: Address, first: BlockNumber) -> int:
+        """Return what is still locked for the executions that the account has paid for from block `first` on."""
+        last = (await self.chain.head()).number
+        held = {event["executionId"] async for event in self.events("Locked", first, last, None, account)}
+        if held:
+            returned = self.events("EscrowReturned", first, last, None, account)
+            held -= {event["executionId"] async for event in returned}
+        escrows = [await self.escrow(execution) for execution in held]
+        return sum(escrow.amount for escrow in escrows if escrow is not None)
+
+    async def sponsored(self, account: Address, first: BlockNumber) -> list[Address]:
+        """Return the contracts that the account began to sponsor from block `first` on, and still sponsors."""
+        last = (await self.chain.head()).number
+        spenders = [event["spender"] async for event in self.events("Sponsored", first, last, account)]
+        return [spender for spender in dict.fromkeys(spenders) if await self.sponsors(account, spender)]
 
     async def account(self, account: Address) -> PayerAccount:
         """Return an account's balance and budget."""

@@ -1,11 +1,10 @@
-"""Client for a state machine's fee vault: prices, balances, reward claims and withdrawals."""
+"""Client for what all kinds of fee vault share: prices, balances, allowances and withdrawals."""
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
@@ -19,10 +18,6 @@ from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,
     ExecutionId,
-    OperatorSetId,
-    PhaseIndex,
-    ReferenceTimestamp,
-    StakeWeight,
     WorkflowId,
 )
 
@@ -82,25 +77,6 @@ class Escrow:
 
 
 @dataclass(frozen=True, slots=True)
-class RewardPool:
-    """The reward that the signers of a phase's result share."""
-
-    token: Address | None
-    operator_set: OperatorSetId
-    reference_timestamp: ReferenceTimestamp
-    amount: int
-    paid: int
-    """The amount that has already been claimed."""
-    signed_weight: StakeWeight
-
-    def share_of(self, weight: int) -> int:
-        """Return the reward of an operator with this stake weight. For weights above 152 bits, the contract rounds
-        differently.
-        """
-        return self.amount * weight // self.signed_weight
-
-
-@dataclass(frozen=True, slots=True)
 class Allowance:
     """How much of an account's ether credit a contract may spend, in wei."""
 
@@ -111,7 +87,7 @@ class Allowance:
 
 @dataclass(slots=True)
 class FeeVault(DeployedContract):
-    """A client for one deployed `FeeVault` contract."""
+    """A client for one deployed fee vault of any kind."""
 
     contract: Contract = field(default_factory=partial(load_contract, "FeeVault"), init=False)
 
@@ -161,10 +137,6 @@ class FeeVault(DeployedContract):
             gas_rate,
         )
 
-    def build_set_schedule_call(self, schedule: FeeSchedule) -> CallContract:
-        """Build a call that sets the fee schedule for new executions. Requires the fee manager role."""
-        return self.build_call("setSchedule", schedule.as_struct())
-
     async def quote(
         self, workflow: WorkflowId, initiator: Address, payload: bytes, phase_count: int
     ) -> Price:
@@ -180,7 +152,7 @@ class FeeVault(DeployedContract):
             found[_address_or_none(token)] = None
         return tuple(found)
 
-    # ── Balances and rewards ──────────────────────────────────────────────────────────────────────────
+    # ── Balances ──────────────────────────────────────────────────────────────────────────────────────
 
     async def credit(self, token: Address | None, account: Address) -> int:
         """Return the amount that the account may withdraw from the vault."""
@@ -201,81 +173,18 @@ class FeeVault(DeployedContract):
         payer, token, _schedule, remaining, per_phase, amount = await self.read_one("escrowOf", execution)
         return Escrow(payer, _address_or_none(token), remaining, amount) if per_phase else None
 
-    async def reward_pool(self, execution: ExecutionId, phase: PhaseIndex) -> RewardPool | None:
-        """Return a phase's reward pool, or None if the phase is not settled."""
-        settled, token, avs, number, timestamp, amount, paid, signed_weight = await self.read_one(
-            "poolOf", execution, phase
-        )
-        if not settled:
-            return None
-        return RewardPool(
-            _address_or_none(token), OperatorSetId(avs, number), timestamp, amount, paid, signed_weight
-        )
-
-    async def has_signed(self, execution: ExecutionId, phase: PhaseIndex, operator_index: int) -> bool:
-        """Return True if the operator at this index in the operator table signed the settled phase's result."""
-        return not await self.read_one("isNonSigner", execution, phase, operator_index)
-
-    async def signers(self, execution: ExecutionId, phase: PhaseIndex) -> tuple[Address, ...]:
-        """Return the signing addresses of a settled ECDSA phase in ascending order. Empty for any other phase."""
-        topics = (self.contract.event_topic("PhaseSigned"), execution, phase.to_bytes(WORD_BYTES, "big"))
-        view, head = await self.chain.phase(execution, phase), await self.chain.head()
-        # Older state machines do not record the block in which a phase started.
-        first = view.started_block if view and view.started_block else await self.chain.start_block()
-        read = partial(self.chain.logs_matching, self.address, topics)
-        async for _, logs in read_in_ranges(
-            read, first, head.number, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)
-        ):
-            if logs:
-                known = self.contract.event(list(logs[-1].topics), logs[-1].data)
-                return () if known is None else known[1]["signers"]
-        return ()
-
-    async def has_claimed(self, execution: ExecutionId, phase: PhaseIndex, operator_index: int) -> bool:
-        """Return True if the operator's share of the phase's reward has been claimed."""
-        return bool(await self.read_one("hasClaimed", execution, phase, operator_index))
-
-    async def unclaimed_phases(
-        self, operator: Address, first: BlockNumber, last: BlockNumber
-    ) -> set[tuple[ExecutionId, PhaseIndex]]:
-        """Return the phases settled in these blocks that the operator has not claimed, even if it did not sign."""
-        settled, claimed = set(), set()
-        async for event in self._events("PhaseSettled", first, last):
-            if event["pool"]:
-                settled.add((event["executionId"], event["phaseIndex"]))
-        async for event in self._events("ShareClaimed", first, last):
-            if event["operator"] == operator:
-                claimed.add((event["executionId"], event["phaseIndex"]))
-        return settled - claimed
-
-    async def _events(
-        self, name: str, first: BlockNumber, last: BlockNumber
+    async def events(
+        self, name: str, first: BlockNumber, last: BlockNumber, *topics: bytes | None
     ) -> AsyncIterator[dict[str, Any]]:
-        read = partial(self.chain.logs_matching, self.address, (self.contract.event_topic(name),))
+        """Yield the fields of an event in these blocks. `topics` filter its indexed fields, and None matches any."""
+        words = (None if topic is None else topic.rjust(WORD_BYTES, b"\0") for topic in topics)
+        read = partial(self.chain.logs_matching, self.address, (self.contract.event_topic(name), *words))
         async for _, logs in read_in_ranges(read, first, last, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
             for log in logs:
                 if known := self.contract.event(list(log.topics), log.data):
                     yield known[1]
 
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
-
-    def build_claim_call(
-        self, execution: ExecutionId, phase: PhaseIndex, table: OperatorTable, operator_index: int
-    ) -> CallContract:
-        """Build a call that credits an operator's share of a phase's reward, with a Merkle proof of its table entry."""
-        info = table.operators[operator_index].info
-        row = ((info.pubkey.x, info.pubkey.y), info.weights)
-        proof = table.proof(operator_index)
-        return self.build_call("claim", execution, phase, operator_index, row, proof)
-
-    def build_ecdsa_claim_call(
-        self, execution: ExecutionId, phase: PhaseIndex, operator_index: int, signers: tuple[Address, ...]
-    ) -> CallContract:
-        """Build a call that claims a reward in an ECDSA operator set.
-
-        The call must include the list of signers, because the vault stores only the list's hash.
-        """
-        return self.build_call("claimAsSigner", execution, phase, operator_index, signers)
 
     def build_withdraw_call(self, token: Address | None, to: Address | None) -> CallContract:
         """Build a call that withdraws the sender's entire credit, to the sender or to the account `to`."""

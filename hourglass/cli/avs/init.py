@@ -52,7 +52,7 @@ slashing: # double-signing is slashed; a change replaces the slasher, which take
   ruling_s: 10h
   {arbiter} # a Safe that may rule that a result was false; without one, a false result costs nothing
 
-fees:
+fees: # payers are charged for gas at cost, so these prices pay only for work
 {fees}
 
 bus:

@@ -9,6 +9,7 @@ from pydantic import ValidationError
 
 from hourglass.avs.config import AvsChain, AvsConfig, Contracts
 from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.fee_contracts import list_modules
 from hourglass.avs.history import REORG_MARGIN_BLOCKS
 from hourglass.avs.invitation import InvitedBus, build_invitation
 from hourglass.avs.record import ChainRecord, Record
@@ -51,7 +52,10 @@ async def _chain_record(site: Site) -> ChainRecord:
     if first_block is None:
         first_block = max(0, (await site.chain.head()).number - REORG_MARGIN_BLOCKS)
     owners = tuple(map(str, await proposers(site))) if "timelock" in existing else ()
-    site.record = ChainRecord(contracts=Contracts(**existing), owners=owners, first_block=first_block)
+    modules = list_modules(site) if "fee_vault" in existing else {}
+    site.record = ChainRecord(
+        contracts=Contracts(**existing), vault_modules=modules or None, owners=owners, first_block=first_block
+    )
     return site.record
 
 

@@ -8,10 +8,12 @@ import typer
 from hourglass.avs.changes import Change
 from hourglass.avs.costs import estimate_costs
 from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.fee_contracts import list_modules
 from hourglass.avs.next_calls import next_turn
 from hourglass.avs.permanent import list_permanent_choices
 from hourglass.avs.preflight import check_applicable
 from hourglass.avs.steps import Plan, make_plan
+from hourglass.avs.steps.vault_swap import describe_cheaper_vault
 from hourglass.cli.avs.files import describe_misread_numbers
 from hourglass.cli.common.output import print_wrapped
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
@@ -34,9 +36,11 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[Plan, dict
     ]
     if not deployment.config.aggregator_urls:
         notes["notes"].append({"chain": deployment.source.chain_id, "detail": NO_AGGREGATOR_URLS})
+    if text := describe_cheaper_vault(deployment):
+        notes["notes"].append({"chain": deployment.source.chain_id, "detail": text})
     for site in deployment.sites.values():
         changes = plan.changes_on(site.chain_id)
-        contracts = site.contracts.model_dump(exclude_none=True)
+        contracts = site.contracts.model_dump(exclude_none=True) | list_modules(site)
         choices = await list_permanent_choices(deployment, site)
         permanent = [{"setting": setting, "value": value} for setting, value in choices.items()]
         row = {"chain": site.chain_id, "contracts": contracts, "permanent": permanent}

@@ -6,11 +6,13 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.at_cost import MAX_PHASE_FEE_WEI, AtCostVault
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
+from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.extensions.insurance.contract import creation_code
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -28,7 +30,11 @@ async def load_pricer(
         ),
     ] = 100,
     gas: Annotated[
-        int, typer.Option(min=0, help="The gas per result submission that the price must cover.")
+        int,
+        typer.Option(
+            min=0,
+            help="The gas per result submission that the price must cover. Ignored if the vault charges gas at cost.",
+        ),
     ] = 400_000,
     charge: Annotated[
         bool,
@@ -38,10 +44,11 @@ async def load_pricer(
     ] = False,
     output: Output = Format.table,
 ) -> None:
-    """Deploy a dynamic pricing contract that raises prices while operators are busy or gas is expensive.
+    """Deploy a dynamic pricing contract that raises prices while operators are busy.
 
     An open phase raises the price only after 10 to 20 minutes. Starting executions and cancelling them at once
-    therefore has no effect. Amounts are in the fee vault's currency, which is ether or a token.
+    therefore has no effect. Amounts are in the fee vault's currency, which is ether or a token. With an earlier vault,
+    which pays for gas out of the fee, the price also rises while gas is expensive.
     """
     payer = await context.payer()
     vault = await FeeVault.find_or_raise(payer.chain)
@@ -50,13 +57,22 @@ async def load_pricer(
     lowest, highest = currency.parse_amount(floor, "--floor"), currency.parse_amount(ceiling, "--ceiling")
     if highest < lowest or highest == 0:
         raise invalid_config_error("--ceiling must be above 0 and at least --floor.")
-    code = contract.encode_creation_code(str(vault.address), lowest, highest, busy * highest, gas)
+    at_cost = await AtCostVault.at(payer.chain, vault.address)
+    if at_cost is not None and highest > MAX_PHASE_FEE_WEI:
+        raise invalid_config_error(
+            f"--ceiling is {ceiling}, but a phase costs at most {MAX_PHASE_FEE_WEI // 10**18} ETH in this vault."
+        )
+    # With gas in the price, the payer would pay for it twice, and a quote would change with the base fee.
+    priced_gas = gas if at_cost is None else 0
+    code = contract.encode_creation_code(str(vault.address), lowest, highest, busy * highest, priced_gas)
     address, gas_used = await payer.deploy("LoadPricer", code)
     if charge and schedule.pricer != address:
         # Keep the rest of the fee schedule unchanged.
-        await payer.send(
-            vault.build_set_schedule_call(replace(schedule, pricer=address)), "Changing the price"
-        )
+        if at_cost is None:
+            call = EarlierVault.of(vault).build_set_schedule_call(replace(schedule, pricer=address))
+        else:
+            call = at_cost.build_set_terms_call(replace(await at_cost.terms(), pricer=address))
+        await payer.send(call, "Changing the price")
     (phase_price,) = await payer.chain.view(contract, address, "perPhase")
     fields: dict[str, Any] = {"load pricer": str(address), "fee vault": str(vault.address)}
     show_record(

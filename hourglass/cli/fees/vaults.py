@@ -14,6 +14,7 @@ from hourglass.operations.pay.credit import find_vaults
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId
 
+NO_TOKEN = "ether"
 VaultOption = Annotated[
     str | None,
     typer.Option(

@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.fees.tokens import ETHER, read_currency
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import (
@@ -29,6 +29,7 @@ from hourglass.extensions.insurance.contract import (
     EvmCover,
     build_account_call,
 )
+from hourglass.operations.pay.credit import find_vaults, read_credits
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.insurance import require_announced, warn_about_withdrawn
 from hourglass.reasons import Reason
@@ -175,7 +176,8 @@ async def claim(
 ) -> None:
     """Settle the insurance of an execution that has ended or is late, and withdraw any amount due to the account.
 
-    Anyone may settle an execution's insurance. Exits with 1 if nothing is due to the account.
+    That includes the unused fees and gas deposits of the account's insured executions. Anyone may settle an
+    execution's insurance. Exits with 1 if nothing is due to the account.
     """
     payer = await context.payer()
     covers, execution_id = await _find_insurance_contracts(payer, contract), parse_execution_id(execution)
@@ -192,7 +194,8 @@ async def withdraw(
     vault: Annotated[
         str | None,
         typer.Option(
-            help="The address of a previous fee vault that may still hold fee refunds of insured executions."
+            help="The only fee vault from which to collect the refunds of insured executions. "
+            "Default: every vault that has been in use."
         ),
     ] = None,
     output: Output = Format.table,
@@ -273,25 +276,20 @@ async def _withdraw(payer: Payer, covers: list[EvmCover], vault: str | None, out
 
 
 async def _collect_fees(payer: Payer, vault_address: str | None) -> list[str]:
-    """Withdraw the fee vault's refunds for the payer's insured executions, and return the formatted amounts."""
+    """Withdraw the fee vaults' refunds for the payer's insured executions, and return the formatted amounts."""
     chain = payer.chain
-    vault = (
-        FeeVault(chain, parse_address_argument(vault_address))
-        if vault_address
-        else await FeeVault.find(chain)
-    )
-    if vault is None:
-        return []
     try:
         account = await (await EvmCover.find(chain)).buyer_account_address(payer.address)
     except ConfigError:
         return []
     fees = []
-    for token in await vault.tokens():
-        credit = await vault.credit(token, account)
-        if credit:
-            await payer.send(
-                build_account_call(account, "collect", str(vault.address), str(token or ZERO_ADDRESS))
-            )
-            fees.append((await read_currency(chain, token)).format_amount(credit))
+    vaults = (
+        [FeeVault(chain, parse_address_argument(vault_address))]
+        if vault_address
+        else await find_vaults(chain)
+    )
+    for credit in await read_credits(vaults, account):
+        arguments = str(credit.vault.address), str(credit.token or ZERO_ADDRESS)
+        await payer.send(build_account_call(account, "collect", *arguments))
+        fees.append(credit.amount)
     return fees

@@ -1,1 +1,1 @@
-"""Operators' pay: finds their shares of fees, claims the shares and withdraws the credit."""
+"""Money in fee vaults: operators' pay, executions' bills, and the credits that accounts withdraw."""

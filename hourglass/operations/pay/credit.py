@@ -1,6 +1,7 @@
 """Finds the fee vaults that can hold an account's credit, and withdraws that credit."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
@@ -10,6 +11,17 @@ from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address
 
 
+@dataclass(frozen=True, slots=True)
+class Credit:
+    """What an account can withdraw from one vault in one token."""
+
+    vault: FeeVault
+    account: Address
+    token: Address | None
+    amount: str
+    """The amount with its currency."""
+
+
 async def find_vaults(chain: EvmChain) -> list[FeeVault]:
     """Return every fee vault that the state machine has used, each as the client of its kind. Raises ChainError."""
     vaults = await FeeVault.find_installed(chain, await chain.start_block(), (await chain.head()).number)
@@ -17,6 +29,18 @@ async def find_vaults(chain: EvmChain) -> list[FeeVault]:
     if current is not None and current not in vaults:
         vaults.append(current)
     return [await AtCostVault.at(chain, vault.address) or vault for vault in vaults]
+
+
+async def read_credits(vaults: Iterable[FeeVault], *accounts: Address) -> list[Credit]:
+    """Return the accounts' credits in every token of these vaults. Raises ChainError."""
+    credits = []
+    for vault in vaults:
+        for token in await vault.tokens():
+            for account in accounts:
+                if amount := await vault.credit(token, account):
+                    currency = await read_currency(vault.chain, token)
+                    credits.append(Credit(vault, account, token, currency.format_amount(amount)))
+    return credits
 
 
 async def withdraw_credit(

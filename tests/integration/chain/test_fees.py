@@ -13,6 +13,7 @@ from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, Receipt, Reg
 from hourglass.chain.fees.vault import Escrow, FeeVault, Price
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, RevertedError
+from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
@@ -38,7 +39,7 @@ async def world(shared_chain: SharedChain) -> AsyncIterator[ChainUnderTest]:
 
 
 @pytest.fixture
-async def vault(world: ChainUnderTest) -> FeeVault:
+async def vault(world: ChainUnderTest) -> EarlierVault:
     return await open_vault(evm(world), world.admin)
 
 
@@ -63,22 +64,22 @@ async def test_without_a_vault_there_is_none_and_whoever_needs_one_is_told(world
     assert "has no fee vault" in str(caught.value)
 
 
-async def test_prices_are_read_as_they_were_set(world: ChainUnderTest, vault: FeeVault) -> None:
-    assert await FeeVault.find_or_raise(evm(world)) == vault
+async def test_prices_are_read_as_they_were_set(world: ChainUnderTest, vault: EarlierVault) -> None:
+    assert EarlierVault.of(await FeeVault.find_or_raise(evm(world))) == vault
     assert await vault.fee_schedule() == PRICES
     quoted = await vault.quote(await registered(world), world.admin.address, b"payload", 2)
     assert quoted == Price(None, FEE)
     assert await vault.tokens() == (None,)
 
 
-async def test_a_registration_s_fee_is_the_protocol_s(world: ChainUnderTest, vault: FeeVault) -> None:
+async def test_a_registration_s_fee_is_the_protocol_s(world: ChainUnderTest, vault: EarlierVault) -> None:
     await registered(world)
     assert await vault.credit(None, RECIPIENT) == PRICES.workflow_fee
 
 
 @pytest.mark.parametrize("missing", [1, FEE])
 async def test_a_call_that_pays_too_little_is_refused_for_its_fee(
-    world: ChainUnderTest, vault: FeeVault, missing: int
+    world: ChainUnderTest, vault: EarlierVault, missing: int
 ) -> None:
     with pytest.raises(RevertedError) as caught:
         await executed(world, FEE - missing)
@@ -87,7 +88,7 @@ async def test_a_call_that_pays_too_little_is_refused_for_its_fee(
 
 
 async def test_what_an_execution_paid_stands_by_until_its_phases_complete_and_goes_back_when_it_ends(
-    world: ChainUnderTest, vault: FeeVault
+    world: ChainUnderTest, vault: EarlierVault
 ) -> None:
     execution = await executed(world)
     assert await vault.escrow(execution) == Escrow(world.admin.address, None, 2, FEE)
@@ -98,7 +99,7 @@ async def test_what_an_execution_paid_stands_by_until_its_phases_complete_and_go
 
 
 async def test_who_signed_shares_the_pool_by_stake_and_proves_it_with_the_pinned_table(
-    world: ChainUnderTest, vault: FeeVault
+    world: ChainUnderTest, vault: EarlierVault
 ) -> None:
     execution = await executed(world)
     assert await vault.reward_pool(execution, FIRST) is None
@@ -136,7 +137,7 @@ async def test_who_signed_shares_the_pool_by_stake_and_proves_it_with_the_pinned
 
 @pytest.mark.parametrize("to", [None, Address(b"\x99" * 20)])
 async def test_credit_is_withdrawn_by_its_owner_to_whom_it_likes(
-    world: ChainUnderTest, vault: FeeVault, to: Address | None
+    world: ChainUnderTest, vault: EarlierVault, to: Address | None
 ) -> None:
     execution = await executed(world)
     await world.send(CancelExecution(execution))
@@ -152,7 +153,7 @@ async def test_credit_is_withdrawn_by_its_owner_to_whom_it_likes(
     assert caught.value.error_name == "NothingToWithdraw"
 
 
-async def test_a_submitter_gets_back_what_its_gas_cost(world: ChainUnderTest, vault: FeeVault) -> None:
+async def test_a_submitter_gets_back_what_its_gas_cost(world: ChainUnderTest, vault: EarlierVault) -> None:
     await set_schedule(vault, world.admin, replace(PRICES, max_gas_price_wei=10**12, gas_rate=10**18))
     await raise_base_fee(vault.chain)
     credits, spent = [0], 0
@@ -167,7 +168,7 @@ async def test_a_submitter_gets_back_what_its_gas_cost(world: ChainUnderTest, va
 
 
 async def test_each_result_of_a_batch_gets_its_own_calldata_back(
-    world: ChainUnderTest, vault: FeeVault
+    world: ChainUnderTest, vault: EarlierVault
 ) -> None:
     await set_schedule(vault, world.admin, replace(PRICES, max_gas_price_wei=10**12, gas_rate=10**18))
     await raise_base_fee(vault.chain)
@@ -184,7 +185,9 @@ async def test_each_result_of_a_batch_gets_its_own_calldata_back(
     assert 0.985 * spent < credits[2] - credits[1] <= spent
 
 
-async def test_every_token_that_was_ever_charged_in_is_known(world: ChainUnderTest, vault: FeeVault) -> None:
+async def test_every_token_that_was_ever_charged_in_is_known(
+    world: ChainUnderTest, vault: EarlierVault
+) -> None:
     token = evm(world).state_machine  # Any contract passes for one.
     await set_schedule(vault, world.admin, replace(PRICES, token=token))
     await set_schedule(vault, world.admin, PRICES)

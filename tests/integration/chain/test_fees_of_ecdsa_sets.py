@@ -11,9 +11,9 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, Receipt, RegisterWorkflow, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
+from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import FIRST, SET, THIRD_PARTY, build_phase_definition
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
@@ -66,7 +66,7 @@ async def test_who_signed_shares_the_pool_by_stake_and_takes_it_out() -> None:
         )
         async with EvmChain.connect(config) as chain:
             sender = TransactionSender(chain, deployed.admin, timeout_s=TIMEOUT_S)
-            vault = FeeVault(chain, deployed.fee_vault)
+            vault = EarlierVault(chain, deployed.fee_vault)
             await set_schedule(vault, deployed.admin, PRICES)
             await sender.send(RegisterWorkflow(WORKFLOW, value_wei=PRICES.workflow_fee))
             known = await chain.latest_workflow(deployed.admin.address, WORKFLOW.name)

@@ -5,7 +5,6 @@ import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,9 +13,7 @@ from fee_vaults import PRICES
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner, Result
 
-from hourglass.avs.changes import Change
 from hourglass.avs.config import FeesConfig
-from hourglass.avs.steps.fees import _set_stream_rate
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, phase_definition_tuple, phase_message_hash
@@ -30,6 +27,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.fees.earlier.deployment import VaultDeployment
 from hourglass.extensions.fees.earlier.meter import StreamId, StreamMeter, StreamRate
+from hourglass.extensions.fees.earlier.prices import plan_stream_rate
 from hourglass.testing.chain_under_test import (
     FIRST,
     KEYS,
@@ -203,13 +201,12 @@ async def test_the_avs_file_sets_a_tick_fee_only_on_a_meter_that_has_one(
     market: Market, release: str | None, is_set: bool
 ) -> None:
     meter: Any = await StreamMeter.of_vault(await market.install(release))
-    site: Any = SimpleNamespace(
-        chain=meter.chain, chain_id=1, timelock=None, addresses={"stream_meter": meter.address}
+    change = await plan_stream_rate(
+        meter, FeesConfig(stream_fee_per_tick=7).stream_rate, Currency(None, "ETH", 18), None
     )
-    fees, ether = FeesConfig(stream_fee_per_tick=7), Currency(None, "ETH", 18)
-    (finding,) = [found async for found in _set_stream_rate(site, fees, ether)]
-    if isinstance(finding, Change):
-        await market.world.send(finding.call)
+    assert change is not None
+    if change.call is not None:
+        await market.world.send(change.call)
     assert await meter.rate(None) == (StreamRate(0, 0, per_tick=7) if is_set else RATE)
 
 

@@ -6,7 +6,7 @@ import pytest
 import samples
 
 from hourglass.errors import ChainError
-from hourglass.operations.pay.shares import PhaseShares, Share
+from hourglass.extensions.fees.earlier.shares import PhaseShares, Share
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import PhaseIndex
 

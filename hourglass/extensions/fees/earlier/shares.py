@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import read_currency
-from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError
+from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
@@ -38,7 +38,7 @@ UNSETTLED = Share("not settled: the phase has not completed, or nothing was paid
 class PhaseShares:
     """Reads one operator's shares of the phase fees of one execution."""
 
-    vault: FeeVault
+    vault: EarlierVault
     execution: ExecutionId
     operator: Address
 

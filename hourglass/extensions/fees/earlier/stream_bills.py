@@ -1,17 +1,16 @@
-"""Reads an execution's stream bill, and its operators' shares, and sends its refund."""
+"""Reads an execution's stream bill, and its operators' shares, and plans its refund."""
 
 from dataclasses import dataclass
 
 from hourglass.certificate.certification import AnyTable
+from hourglass.chain.calls import CallContract
+from hourglass.chain.execution_workflow import fetch_execution_workflow
 from hourglass.chain.fees.tokens import ETHER, Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
 from hourglass.extensions.fees.earlier.meter import Bill, Progress, StreamId, StreamMeter
-from hourglass.operations.arguments import fetch_execution_workflow
-from hourglass.operations.pay.batches import send_claims
-from hourglass.operations.pay.shares import Share
-from hourglass.operations.payer import Payer
+from hourglass.extensions.fees.earlier.shares import Share
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex
@@ -36,6 +35,15 @@ class SettledStream:
         """Return the pay of the operator at this table index for a number of ticks."""
         weight = self.table.operators[index].weights[0]
         return ticks * self.progress.per_tick * weight // self.table.total_weights[0]
+
+
+@dataclass(frozen=True, slots=True)
+class Refund:
+    """The calls that refund a payer, and a display row for each credit."""
+
+    close: CallContract | None
+    claims: list[CallContract]
+    rows: list[dict[str, object]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,16 +153,16 @@ class StreamBill:
         wei = share if self.currency == ETHER else None
         return Share(f"{ticks}: claimed", self.currency.format_amount(share), call, wei)
 
-    async def refund(self, payer: Payer) -> list[dict[str, object]]:
-        """Credit the execution's payer with the unused deposit and the missed ticks. Return a row for each credit.
+    async def plan_refund(self) -> Refund:
+        """Return the calls that credit the execution's payer with the unused deposit and the missed ticks.
 
         Raises ConfigError if the bill cannot be closed yet.
         """
-        amount, rows = self.currency.format_amount, list[dict[str, object]]()
+        amount, rows, close = self.currency.format_amount, list[dict[str, object]](), None
         if not self.bill.is_closed:
             deposit = await self.meter.deposit(self.execution, self.bill)
             await self._require_due(deposit.ended_at)
-            await payer.send(self.meter.build_close_call(self.execution), "Refunding the deposit")
+            close = self.meter.build_close_call(self.execution)
             rows.append({"for": "unused time and gas", "refund": amount(deposit.amount - self.bill.reserved)})
         claims = []
         for stream in self.streams:
@@ -165,8 +173,7 @@ class StreamBill:
                     returned = stream.share_of(index, ticks) - stream.share_of(index, ticks - missed)
                     what = f"{missed:,} ticks of {stream.name} that {operator} missed"
                     rows.append({"for": what, "refund": amount(returned)})
-        await send_claims(payer, claims)
-        return rows
+        return Refund(close, claims, rows)
 
     async def _require_due(self, ended_at: int) -> None:
         if not ended_at:

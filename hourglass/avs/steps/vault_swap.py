@@ -1,0 +1,108 @@
+"""Notes on replacing a fee vault with one of the other kind."""
+
+from collections.abc import AsyncIterator
+
+from hourglass.avs.config import FeesConfig
+from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.terms import Terms
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.common.amounts import format_gwei
+from hourglass.extensions.fees.earlier.meter import StreamMeter
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+DEFAULTS = FeesConfig.model_validate(DEFAULT_FEES)
+LOW_GAS_PRICE_WEI = 100 * 10**9
+"""The gas price up to which the default fees are measured to pay every party."""
+
+
+def describe_cheaper_vault(deployment: AvsDeployment) -> str | None:
+    """Return how to move to the at-cost vault, unless the file chooses a kind of vault or needs the earlier one."""
+    fees = deployment.config.fees
+    if fees is None or fees.token or "at_cost" in fees.model_fields_set:
+        return None
+    prices = ", ".join(f"{name}: {value}" for name, value in DEFAULT_FEES.items() if name != "at_cost")
+    return (
+        "This AVS uses the earlier fee vault. The current one charges gas at cost, and pays operators without claims. "
+        f"To move while services run, update the aggregators, and write `fees: {{at_cost: true, {prices}}}`. To stay, "
+        "set `fees.at_cost: false`."
+    )
+
+
+async def check_pricer(site: Site, terms: Terms) -> AsyncIterator[str]:
+    """Yield the flaw of a `LoadPricer` that was made for another vault."""
+    if terms.pricer == ZERO_ADDRESS:
+        return
+    contract, remedy = (
+        load_contract("LoadPricer"),
+        "deploy one with `hourglass deploy load-pricer`, and name it there",
+    )
+    bound = await site.chain.view_or_none(contract, terms.pricer, "vault")
+    if bound not in (None, site.addresses["fee_vault"]):
+        yield (
+            f"The pricer {terms.pricer} reads the load of the vault {bound}, so it does not follow this vault's, and "
+            f"may charge for gas again. Remove `fees.pricer`. After the switch, {remedy}."
+        )
+    elif await site.chain.view_or_none(contract, terms.pricer, "gasPerPhase"):
+        yield f"The pricer {terms.pricer} charges for gas, which the vault does too. For `fees.pricer`, {remedy}."
+
+
+async def describe_swap(site: Site, fees: FeesConfig, replaced: Address) -> AsyncIterator[str]:
+    """Yield what the owner should know before the state machine leaves the vault `replaced`."""
+    was_at_cost = await AtCostVault.at(site.chain, replaced) is not None
+    yield (
+        f"Running executions finish in the vault {replaced}. Balances, allowances and unclaimed pay stay there. "
+        "After the switch, each author runs `hourglass fees withdraw`, which also recovers its schedules' refunds, and "
+        "funds the new vault with `hourglass fees deposit` and, for deliveries, `hourglass fees allow`. Operators run "
+        "`hourglass fees claim` and `hourglass fees withdraw` once more."
+    )
+    if fees.at_cost and not was_at_cost:
+        yield (
+            "Aggregators of release 0.7.0 and earlier keep submitting results, but send no payouts, recounts or "
+            "refunds to the new vault. Update them before the switch."
+        )
+        async for text in _compare_prices(FeeVault(site.chain, replaced), fees.terms(site.owner)):
+            yield text
+    elif was_at_cost and not fees.at_cost:
+        yield (
+            "The earlier vault has no budgets. Schedules that an author's balance pays for stop at the switch, unless "
+            "each has its own deposit: `hourglass schedule deposit`."
+        )
+
+
+async def _compare_prices(earlier: FeeVault, terms: Terms) -> AsyncIterator[str]:
+    schedule, show = await earlier.fee_schedule(), ETHER.format_amount
+    if schedule.token:
+        yield (
+            f"Fees were paid in the token {schedule.token}, and will be paid in ether. A start fails unless it sends "
+            "ether, so every schedule needs a deposit and a daily limit that cover the quote."
+        )
+    elif (quote := terms.phase_fee + terms.gas_deposit) > schedule.phase_fee:
+        yield (
+            f"A start that no balance pays for must send {show(quote)} per phase, of which the unused gas deposit "
+            f"returns. The earlier vault's phase fee is {show(schedule.phase_fee)}. Existing schedules stop if their "
+            "deposit or daily limit is too low for that, and so do contracts that send a fixed amount. Tell the "
+            "authors, or lower `fees.gas_deposit`."
+        )
+    meter = await StreamMeter.of_vault(earlier)
+    rate = None if meter is None else await meter.rate(schedule.token)
+    prices = {
+        "phase_fee": (terms.phase_fee, schedule.phase_fee),
+        "stream_fee_per_tick": (terms.tick_fee, rate.per_tick if rate else 0),
+        "stream_fee_per_second": (terms.second_fee, rate.per_second if rate else 0),
+    }
+    kept = [
+        f"`{name}` is {show(new)} (a new AVS: {show(getattr(DEFAULTS, name))})"
+        for name, (new, old) in prices.items()
+        if new >= old and new > getattr(DEFAULTS, name)
+    ]
+    if kept:
+        yield f"Payers will be charged for gas on top of the fees, but {', and '.join(kept)}. Consider lower prices."
+    if terms.max_gas_price_wei < LOW_GAS_PRICE_WEI:
+        yield (
+            f"Above `fees.max_gas_price`, {format_gwei(terms.max_gas_price_wei)}, no bounty makes up for an "
+            "aggregator's loss. Remove the setting, or raise it."
+        )

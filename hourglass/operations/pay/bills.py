@@ -1,0 +1,192 @@
+"""Reads what an execution has paid an `AtCostVault`, and sends its refund."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from hourglass.chain.execution_workflow import fetch_execution_workflow
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.recounts import Recounts, StreamId
+from hourglass.chain.fees.terms import AGGREGATORS_BPS, Terms
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault import Escrow
+from hourglass.chain.port import PhaseView
+from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import ConfigError, RevertedError
+from hourglass.operations.payer import Payer
+from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unknown_name_error
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
+from hourglass.workflow.series import interval_of
+
+BPS = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class StreamCharge:
+    """The ticks of one attempt of a stream."""
+
+    name: str
+    attempt: int
+    phase: PhaseView
+    interval_s: int
+    due_ticks: int
+    charged_ticks: int | None
+    """None while the stream ticks. Its result charges the ticks that were due."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutionBill:
+    """An execution's lock, and its streams."""
+
+    vault: AtCostVault
+    execution: ExecutionId
+    escrow: Escrow
+    terms: Terms
+    is_running: bool
+    refund_due_at: int | None
+    streams: tuple[StreamCharge, ...]
+
+    @classmethod
+    async def read(cls, vault: AtCostVault, execution: ExecutionId) -> "ExecutionBill":
+        """Read an execution's bill. Raises ConfigError if the execution paid nothing to this vault."""
+        escrow, view = await vault.escrow(execution), await vault.chain.execution(execution)
+        if escrow is None or view is None:
+            raise unknown_name_error(
+                f"Execution 0x{execution.hex()} paid nothing to the fee vault {vault.address}."
+            )
+        return cls(
+            vault,
+            execution,
+            escrow,
+            await vault.terms_of(execution),
+            view.status is ExecutionStatus.RUNNING,
+            await Recounts(vault).refund_due_at(execution),
+            tuple(await _read_streams(vault, execution)),
+        )
+
+    async def summary(self) -> dict[str, object]:
+        """Return the bill's totals, as display fields."""
+        amount, events = ETHER.format_amount, await self._read_events()
+
+        def total(event: str, field: str) -> int:
+            return sum(int(fields[field]) for fields in events[event])
+
+        fees = total("ResultPaid", "fees") + total("Recounted", "change") - total("Rebated", "amount")
+        gas, margin = total("ResultPaid", "gas") + total("GasPaid", "amount"), total("ResultPaid", "margin")
+        fields: dict[str, object] = {
+            "state": "running" if self.is_running else "settling" if self.refund_due_at else "refunded",
+            "payer": str(self.escrow.payer),
+            "locked at the start": amount(total("Locked", "amount")),
+            "fees": amount(fees),
+            "gas": amount(gas),
+            "for the aggregators' other gas": amount(margin),
+            "cost so far": amount(fees + gas + margin),
+            "returned": amount(total("EscrowReturned", "amount")),
+            "deposit left": amount(self.escrow.amount),
+        }
+        if self.refund_due_at:
+            fields["refund from"] = format_timestamp(self.refund_due_at)
+        return fields | (self._stream_fields() if self.streams else {})
+
+    def _stream_fields(self) -> dict[str, object]:
+        amount, price = ETHER.format_amount, self.terms.tick_price
+        charged = [(stream.charged_ticks or 0, stream.interval_s) for stream in self.streams]
+        ticking = [stream for stream in self.streams if stream.charged_ticks is None]
+        return {
+            "price per second": amount(self.terms.second_fee),
+            "price per tick": amount(self.terms.tick_fee),
+            "seconds settled": sum(ticks * interval_s for ticks, interval_s in charged),
+            "price of those seconds": amount(sum(ticks * price(interval_s) for ticks, interval_s in charged)),
+            "due, not yet charged": amount(
+                sum(stream.due_ticks * price(stream.interval_s) for stream in ticking)
+            ),
+        }
+
+    async def _read_events(self) -> dict[str, list[dict[str, Any]]]:
+        chain = self.vault.chain
+        phase, last = await chain.phase(self.execution, PhaseIndex(0)), (await chain.head()).number
+        # The first phase's block is the execution's, unless that phase waited or was retried.
+        for first in (phase.started_block if phase else 0, await chain.start_block()):
+            if first and [event async for event in self.vault.events("Locked", first, first, self.execution)]:
+                break
+        names = "Locked", "ResultPaid", "Recounted", "Rebated", "GasPaid", "EscrowReturned"
+        return {
+            name: [event async for event in self.vault.events(name, first, last, self.execution)]
+            for name in names
+        }
+
+    async def operator_rows(self) -> list[dict[str, object]]:
+        """Return each stream's ticks, and each operator's pay for them if it missed none, as display rows.
+
+        The vault counts absences per table, so the fields for one stream's attendance are empty.
+        """
+        rows: list[dict[str, object]] = []
+        operators_bps = BPS - AGGREGATORS_BPS - self.terms.protocol_bps
+        for stream in self.streams:
+            table = await self.vault.chain.operator_table(
+                stream.phase.operator_set, stream.phase.reference_timestamp
+            )
+            ticks = stream.due_ticks if stream.charged_ticks is None else stream.charged_ticks
+            pay = ticks * self.terms.tick_price(stream.interval_s) * operators_bps // BPS
+            rows += [
+                {
+                    "phase": stream.name,
+                    "attempt": stream.attempt,
+                    "operator": str(operator.address),
+                    "due": stream.due_ticks,
+                    "charged": stream.charged_ticks or 0,
+                    "earned": ETHER.format_amount(pay * operator.weights[0] // table.total_weights[0]),
+                    **dict.fromkeys(("signed", "missed", "unclaimed"), ""),
+                }
+                for operator in table.operators
+            ]
+        return rows
+
+    async def refund(self, payer: Payer) -> list[dict[str, object]]:
+        """Return the rest of the lock to the execution's payer. Return a row for it, unless nothing was left.
+
+        Raises ConfigError(REFUND_NOT_DUE) while the execution runs, or its ticks can be recounted.
+        """
+        execution = f"0x{self.execution.hex()}"
+        if self.is_running:
+            raise ConfigError(
+                Reason.REFUND_NOT_DUE,
+                f"Execution {execution} is still running. To stop paying for it, cancel it with `hourglass workflow "
+                "cancel`.",
+            )
+        if self.refund_due_at is None:
+            return []
+        if (left_s := self.refund_due_at - (await payer.chain.head()).timestamp) > 0:
+            raise ConfigError(
+                Reason.REFUND_NOT_DUE,
+                f"Aggregators may recount the ticks of execution {execution} for another {left_s:,} seconds. They then "
+                "send the refund, or you can run the command again.",
+            )
+        await payer.send(Recounts(self.vault).build_refund_call(self.execution), "Refunding the deposit")
+        returned = sum(int(event["amount"]) for event in (await self._read_events())["EscrowReturned"][-1:])
+        return [{"for": "unused time and gas", "refund": ETHER.format_amount(returned or self.escrow.amount)}]
+
+
+async def _read_streams(vault: AtCostVault, execution: ExecutionId) -> list[StreamCharge]:
+    streams, phases = [], (await fetch_execution_workflow(vault.chain, execution)).definition.phases
+    for index, phase in enumerate(phases):
+        view = await vault.chain.phase(execution, PhaseIndex(index)) if phase.is_stream else None
+        if view is None or not view.started_at:
+            continue
+        interval_s = interval_of(phase)
+        for attempt in range(1, view.attempt + 1):
+            try:
+                charge = await Recounts(vault).charge(
+                    StreamId(execution, PhaseIndex(index), Attempt(attempt))
+                )
+            except RevertedError as error:
+                if error.error_name != "StreamNotOver":
+                    raise
+                due_ticks = -(-(min(view.as_of + 1, view.deadline) - view.started_at) // interval_s)
+                streams.append(StreamCharge(phase.name, attempt, view, interval_s, due_ticks, None))
+            else:
+                streams.append(
+                    StreamCharge(phase.name, attempt, view, interval_s, charge.due_ticks, charge.ticks)
+                )
+    return streams
