@@ -6,22 +6,22 @@ from functools import partial
 from pathlib import Path
 
 from hourglass.chain import decoding
-from hourglass.chain.builds import GUARDED_FEEDS, identify_deployment
+from hourglass.chain.builds import GUARDED_FEEDS, builds_of, identify_deployment
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import WatchedChainConfig, destinations_of
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
-from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_6, GasDeposits
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, GasDeposits
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.doctor.released_contracts import (
-    NO_RESERVE,
     NO_TABLE_AGE,
     OLD_STATE_MACHINE,
-    PADDED_RELAYS,
+    REPLACED_BUILDS,
     UNCHECKED_MEANING,
     UNSTATED_DECIMALS,
     Flaw,
@@ -154,7 +154,9 @@ async def _check_state_machine(source_chain: EvmChain, config: ChainConfig) -> C
 
 
 async def _find_fee_contracts(source_chain: EvmChain) -> list[Address]:
-    """Return the fee vault in use, and its stream meter."""
+    """Return the fee vault in use, and its modules or its stream meter."""
+    if at_cost := await AtCostVault.current(source_chain):
+        return [at_cost.address, *await at_cost.read("modules")]
     vault = await FeeVault.find(source_chain)
     return [
         contract.address for contract in (vault, await StreamMeter.of_vault(vault)) if contract is not None
@@ -238,9 +240,11 @@ class _ContractScanner:
         for sponsor in sponsors:
             # Anyone can deploy the earlier contract, so it matters only to those who use it.
             if (deposits := await GasDeposits.of_sponsor(chain, sponsor)).address != GAS_DEPOSITS:
-                padding = [PADDED_RELAYS] if deposits.address == GAS_DEPOSITS_0_6 else []
+                (build,) = (
+                    each for each in builds_of(CONTRACT) if each.create2_address() == deposits.address
+                )
                 about = f"GasDeposits of {sponsor} on chain {chain.chain_id}"
-                results.append(_outdated_warning([*padding, NO_RESERVE], about))
+                results.append(_outdated_warning(REPLACED_BUILDS[build], about))
         return results
 
 

@@ -69,6 +69,16 @@ NO_RENEWALS = Flaw(
     "disabled, nothing watches until the execution times out or its owner cancels it.",
     MOVE_SCHEDULES,
 )
+OVERPAID_STARTS = Flaw(
+    "After the Amsterdam fork, a schedule reimburses about 5,000 gas too much. Anyone then gains from each skip of a "
+    "timed schedule, and a listed aggregator from each needless start, up to the daily limit.",
+    MOVE_SCHEDULES,
+)
+OVERPAID_RENEWALS = Flaw(
+    "After the Amsterdam fork, the account reimburses about 5,000 gas too much, so a listed aggregator gains from "
+    "renewing a healthy stream once for each operator table.",
+    "Remove the account with `hourglass schedule delete`, and create a new one with `hourglass schedule renewals`.",
+)
 MOVE_DEPOSIT = (
     "Upgrade the aggregators. Then the deposit's owner runs `hourglass gas move` on that chain (`--chain`)."
 )
@@ -80,6 +90,11 @@ PADDED_RELAYS = Flaw(
 NO_RESERVE = Flaw(
     "The deposit has no reserve for halts. If gas is expensive or the daily limit is spent, a feed keeps serving the "
     "price from before a crash.",
+    MOVE_DEPOSIT,
+)
+MISMEASURED_RELAYS = Flaw(
+    "The deposit overpays a delivery by the storage refunds that its consumer earns. After the Amsterdam fork, it "
+    "underpays a call whose gas limit exceeds 16,777,216.",
     MOVE_DEPOSIT,
 )
 PADDED_SETTLEMENTS = Flaw(
@@ -137,9 +152,9 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("EquivocationJudge", "570094b"): (ONE_ROUND_JUDGE,),
     Build("EquivocationJudge", "babd88a9"): (ONE_ROUND_JUDGE,),
     Build("EventSchedule", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS),
-    Build("EventSchedule", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS),
-    Build("EventSchedule", "dbc3f360"): (PADDED_STARTS,),
-    Build("EventSchedule", "2766dd98"): (),
+    Build("EventSchedule", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS, OVERPAID_STARTS),
+    Build("EventSchedule", "dbc3f360"): (PADDED_STARTS, OVERPAID_STARTS),
+    Build("EventSchedule", "2766dd98"): (OVERPAID_STARTS,),
     Build("ExecutionCover", "babd88a9"): (CERTAIN_CLAIMS,),
     Build("ExecutionCover", "f1ac5e8d"): (CERTAIN_CLAIMS,),
     Build("FeeVault", "570094b"): (UNCAPPED_TIP,),
@@ -148,8 +163,8 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("FixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
     Build("Freezer", "babd88a9"): (OLD_RESULTS,),
     Build("Freezer", "f1ac5e8d"): (),
-    Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS, NO_RESERVE),
-    Build("GasDeposits", "2766dd98"): (NO_RESERVE,),
+    Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS, NO_RESERVE, MISMEASURED_RELAYS),
+    Build("GasDeposits", "2766dd98"): (NO_RESERVE, MISMEASURED_RELAYS),
     Build("Governor", "babd88a9"): (OLD_RESULTS,),
     Build("Governor", "f1ac5e8d"): (),
     Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED), UNCHECKED_MEANING),
@@ -173,16 +188,18 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("RemoteFixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
     Build("RemotePriceFeed", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),
     Build("RemoteWorkflowStarter", "f1ac5e8d"): (),
+    Build("RenewalAccount", "dbc3f360"): (OVERPAID_RENEWALS,),
+    Build("Renewals", "dbc3f360"): (OVERPAID_RENEWALS,),
     Build("Schedules", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS, NO_RENEWALS),
-    Build("Schedules", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS, NO_RENEWALS),
-    Build("Schedules", "dbc3f360"): (PADDED_STARTS, NO_RENEWALS),
-    Build("Schedules", "2766dd98"): (NO_RENEWALS,),
+    Build("Schedules", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS, NO_RENEWALS, OVERPAID_STARTS),
+    Build("Schedules", "dbc3f360"): (PADDED_STARTS, NO_RENEWALS, OVERPAID_STARTS),
+    Build("Schedules", "2766dd98"): (NO_RENEWALS, OVERPAID_STARTS),
     Build("StreamFeeVault", "dbc3f360"): (),
     Build("StreamFeed", "f1ac5e8d"): (UNLIMITED_FEED,),
     Build("StreamMeter", "dbc3f360"): (PADDED_SETTLEMENTS,),
     Build("TimedSchedule", "babd88a9"): (PADDED_STARTS, NO_RENEWALS),
-    Build("TimedSchedule", "f1ac5e8d"): (PADDED_STARTS, NO_RENEWALS),
-    Build("TimedSchedule", "2766dd98"): (NO_RENEWALS,),
+    Build("TimedSchedule", "f1ac5e8d"): (PADDED_STARTS, NO_RENEWALS, OVERPAID_STARTS),
+    Build("TimedSchedule", "2766dd98"): (NO_RENEWALS, OVERPAID_STARTS),
     Build("TransportedTables", "570094b"): (),
     Build("Treasury", "babd88a9"): (OLD_RESULTS,),
     Build("Treasury", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),

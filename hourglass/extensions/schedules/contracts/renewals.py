@@ -4,11 +4,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Protocol
 
+from hourglass.chain.builds import Build, builds_of
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import latest_table_info
 from hourglass.extensions.schedules.contracts.budget import Funding
@@ -39,6 +41,8 @@ class RenewalAccount:
     is_paused: bool
     is_trusted: bool
     """True if the creator trusts the account as a starter. Operators serve its executions only then."""
+    sponsor: PayerAccount | None = None
+    """The creator's balance in the fee vault, if it pays in place of the account's deposit."""
 
     @property
     def obstacle(self) -> str:
@@ -47,7 +51,7 @@ class RenewalAccount:
             return "is paused" if self.limits.runs else "has ended"
         if not self.is_trusted:
             return "is not a trusted starter"
-        return "" if self.balance_wei else "has no deposit"
+        return "" if self.balance_wei or self.sponsor else "has no deposit"
 
 
 class RenewalAccounts(Protocol):
@@ -135,28 +139,51 @@ class Renewals:
         return compute_create2_address(self.creation_code)
 
     async def account_address(self, creator: Address) -> Address:
-        """Return the address that the creator's account has or will have. The factory must be deployed."""
+        """Return the address of the creator's account of this release. The factory must be deployed."""
         (address,) = await self.chain.view(load_contract("Renewals"), self.address, "accountOf", str(creator))
         return Address(address)
 
     async def is_account(self, creator: Address, address: Address) -> bool:
-        """Return True if `address` is the creator's account."""
-        return await self.chain.has_code(self.address) and address == await self.account_address(creator)
+        """Return True if `address` is the creator's account, of this release or an earlier one."""
+        return address in await self._find_addresses(creator)
 
     async def account_of(self, creator: Address) -> RenewalAccount | None:
-        """Return the creator's account, or None if the creator has none."""
-        chain, contract = self.chain, load_contract("RenewalAccount")
-        if not await chain.has_code(self.address):
-            return None
-        address = await self.account_address(creator)
-        if not await chain.has_code(address):
-            return None
-        limits, (_, _, is_paused, *_) = await chain.view(contract, address, "standing")
+        """Return the creator's latest account that can renew, or else its latest. Returns None if it has none."""
+        accounts = [
+            account
+            for address, build in (await self._find_addresses(creator)).items()
+            if await self.chain.has_code(address)
+            # A deleted account of an earlier release makes way for one that can be sponsored.
+            and ((account := await self._read_account(creator, address)).limits.runs or build.is_current)
+        ]
+        return min(accounts, key=lambda account: bool(account.obstacle), default=None)
+
+    @cached_property
+    def _factories(self) -> dict[Build, Address]:
+        """The address of each build, latest first. Anyone can deploy a factory, but only a creator its own account."""
+        related = self.chain.state_machine, self.deliveries, self.schedules.address
+        return {build: build.create2_address(*map(str, related)) for build in reversed(builds_of("Renewals"))}
+
+    async def _find_addresses(self, creator: Address) -> dict[Address, Build]:
+        """Return the address that each deployed factory gives the creator's account, latest first."""
+        found: dict[Address, Build] = {}
+        for build, factory in self._factories.items():
+            if await self.chain.has_code(factory):
+                (address,) = await self.chain.view(build.contract, factory, "accountOf", str(creator))
+                found[Address(address)] = build
+        return found
+
+    async def _read_account(self, creator: Address, address: Address) -> RenewalAccount:
+        chain = self.chain
+        limits, (_, _, is_paused, *_) = await chain.view(load_contract("RenewalAccount"), address, "standing")
         (is_trusted,) = await chain.view(
             load_contract("Deliveries"), self.deliveries, "startsFor", str(creator), str(address)
         )
-        balance_wei = await chain.balance(address)
-        return RenewalAccount(address, SpendingLimits(*limits), balance_wei, is_paused, is_trusted)
+        balance_wei, sponsor = (
+            await chain.balance(address),
+            await self.schedules.sponsors.read(address, creator),
+        )
+        return RenewalAccount(address, SpendingLimits(*limits), balance_wei, is_paused, is_trusted, sponsor)
 
     async def quote_funding(self, account: Address, workflow: RegisteredWorkflow, payload: bytes) -> Funding:
         """Return the fee that an account would pay for an execution, and the account's refunds."""
