@@ -46,6 +46,9 @@ contract GasDeposits is ReentrancyGuardTransient {
     error GasPriceAboveCap(uint256 cap, uint256 actual);
     /// @notice The call used more gas than the sponsor pays for. The sponsor must raise the target's `maxGas`.
     error GasAboveCap(uint256 cap, uint256 actual);
+    /// @notice The transaction's gas limit exceeds 2^24, which hides the gas of new storage from contracts, so the call
+    /// would be underpaid. Send or simulate it with a gas limit of at most 16,777,216.
+    error GasLimitTooHigh();
     /// @notice The sponsor's balance or remaining daily limit is too small. Deposit more, or raise the limit.
     error GasDepositTooSmall(uint256 available, uint256 needed);
     /// @notice This relayer has spent its half of the sponsor's daily budget on feed updates. Leave the update to
@@ -77,8 +80,25 @@ contract GasDeposits is ReentrancyGuardTransient {
     uint256 public constant MAX_RELAYERS = 16;
     /// @notice A paid value may be signed this many seconds before the interval ends, because certifying it takes time.
     uint256 public constant VALUE_GRACE = 30;
-    /// @dev A lower bound on the gas used after the measurement: a storage write, an event and the transfer.
+    /// @dev A lower bound on the gas used after the measurement: a repeated storage write, an event and the transfer.
     uint256 private constant PAYMENT_GAS = 10_000;
+    /// @dev The rest of a direct call's unmeasured gas: on any chain, and on Ethereum before and after the Amsterdam
+    /// fork. The fork lowers the intrinsic gas, and raises the price of a transfer.
+    uint256 private constant LEAST_OVERHEAD_GAS = 1_500;
+    uint256 private constant OVERHEAD_GAS_BEFORE_FORK = 7_500;
+    uint256 private constant OVERHEAD_GAS_AFTER_FORK = 3_800;
+    /// @dev Changing a warm storage slot costs less than this before the fork, and more after it.
+    uint256 private constant FORKED_WRITE_GAS = 7_000;
+    uint256 private constant ETHEREUM = 1;
+    uint256 private constant LOCAL_CHAIN = 31_337;
+    /// @dev A transaction with a higher gas limit pays for new storage from the excess, which `gasleft` omits (EIP-8037).
+    uint256 private constant GAS_CAP = 2 ** 24;
+    /// @dev Above the intrinsic gas of the largest transaction that nodes relay, which has 128 KiB.
+    uint256 private constant MAX_INTRINSIC_GAS = 2_500_000;
+    /// @dev Filling a storage slot costs at least this much, unless that gas is hidden.
+    uint256 private constant NEW_SLOT_GAS = 20_000;
+    /// @dev Storage refunds return at most a fifth of a transaction's gas (EIP-3529).
+    uint256 private constant REFUND_QUOTIENT = 5;
     uint256 private constant UNLIMITED = type(uint256).max;
     /// @dev The first word of a keyed proof: the offset of its `StreamProofs.Proof`, after three words.
     uint256 private constant KEYED_HEAD_BYTES = 96;
@@ -121,6 +141,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     mapping(address sponsor => mapping(address target => Target)) private _targets;
     mapping(address sponsor => mapping(address relayer => Share)) private _shares;
     mapping(address sponsor => mapping(address feed => Reserve)) private _reserves;
+    /// @dev Zero outside `_startMeasuring`.
+    uint256 private _probe;
 
     // ── Sponsors ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -186,13 +208,14 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// Requirements: the sponsor pays for this feed (TargetNotSponsored) and caller (RelayerNotSponsored), at this time
     /// (PaidTooRecently) and gas price (GasPriceAboveCap); the value is recent enough (ValueBeforeInterval); the feed's
     /// `latestRound` increases (FeedNotAdvanced); the sponsor covers the gas used (GasAboveCap, GasDepositTooSmall),
-    /// also within the caller's share (RelayerShareSpent); the proof has no extra bytes (PaddedProof).
+    /// also within the caller's share (RelayerShareSpent); the proof has no extra bytes (PaddedProof); the gas
+    /// limit hides no gas (GasLimitTooHigh).
     function updateFeed(address sponsor, address feed, bytes calldata proof)
         external
         nonReentrant
         returns (uint256 amount)
     {
-        uint256 gasAtStart = gasleft();
+        uint256 gasAtStart = _startMeasuring();
         _admit(sponsor, feed, abi.decode(proof, (StreamProofs.Proof)).time);
         uint256 share = _takeShare(sponsor);
         uint256 round = _latestRound(feed);
@@ -200,9 +223,11 @@ contract GasDeposits is ReentrancyGuardTransient {
         if (_latestRound(feed) <= round) revert FeedNotAdvanced(feed);
         // Checked last, so that the feed's own errors take precedence.
         _requireMinimal(feed, proof);
-        amount = _reimburse(sponsor, feed, gasAtStart, abi.encodeCall(this.updateFeed, (sponsor, feed, proof)));
+        amount = _reimburse(sponsor, feed, gasAtStart, abi.encodeCall(this.updateFeed, (sponsor, feed, proof)), 0);
         if (amount > share) revert RelayerShareSpent(share, amount);
-        if (share != UNLIMITED) _shares[sponsor][msg.sender].spent += uint96(amount);
+        if (share == UNLIMITED) return amount;
+        Share storage record = _shares[sponsor][msg.sender];
+        record.spent = record.spent + uint96(amount) - 1;
     }
 
     /// @notice Calls `feed.update(proof)` and reimburses the caller from the feed's reserve. The sponsor's gas price
@@ -219,11 +244,12 @@ contract GasDeposits is ReentrancyGuardTransient {
         nonReentrant
         returns (uint256 amount)
     {
-        uint256 gasAtStart = gasleft();
+        uint256 gasAtStart = _startMeasuring();
         _requireSponsored(sponsor, feed);
         (UrgentUpdates.Counts memory counts, uint256 allowance) = _updateUrgently(sponsor, feed, proof);
         bytes memory call = abi.encodeCall(this.updateFeedFromReserve, (sponsor, feed, proof));
-        amount = _cost(_targets[sponsor][feed].maxGas, gasAtStart, call);
+        // The writes below are not measured, which outweighs the refunds that they can earn.
+        amount = _cost(_targets[sponsor][feed].maxGas, gasAtStart, call, 0, 0);
         amount = Math.min(amount * counts.urgent / counts.values, allowance);
         _reserves[sponsor][feed].held -= uint96(amount);
         _accounts[sponsor].held -= uint96(amount);
@@ -234,6 +260,8 @@ contract GasDeposits is ReentrancyGuardTransient {
 
     /// @notice Calls `deliveries.deliver(report, certificate)` and reimburses the caller from the balance of the
     /// workflow's creator, whom the signed report names. RemoteDeliveries rejects a repeated delivery.
+    /// @dev No contract can see the storage refunds that the consumer earns for the caller. The payment omits the most
+    /// that they can be: a fifth of the gas, or the consumer's gas limit if that is less.
     /// @return amount The wei paid.
     /// Requirements: the creator or a trusted starter started the execution (StartNotSponsored), the certificate has
     /// no extra bytes (PaddedProof), and the creator's terms are met as in `updateFeed`.
@@ -242,7 +270,7 @@ contract GasDeposits is ReentrancyGuardTransient {
         nonReentrant
         returns (uint256 amount)
     {
-        uint256 gasAtStart = gasleft();
+        uint256 gasAtStart = _startMeasuring();
         Report memory decoded = abi.decode(report, (Report));
         if (!decoded.isOwnStart) revert StartNotSponsored(decoded.certified.initiator);
         _admit(decoded.certified.creator, deliveries, block.timestamp);
@@ -250,7 +278,7 @@ contract GasDeposits is ReentrancyGuardTransient {
         // Operators sign every byte of the report, so only the certificate can be padded.
         MinimalProofs.requireCertificate(certificate);
         bytes memory call = abi.encodeCall(this.deliverReport, (deliveries, report, certificate));
-        return _reimburse(decoded.certified.creator, deliveries, gasAtStart, call);
+        return _reimburse(decoded.certified.creator, deliveries, gasAtStart, call, decoded.consumer.gasLimit);
     }
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
@@ -305,6 +333,18 @@ contract GasDeposits is ReentrancyGuardTransient {
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    /// @dev Returns the gas left, and reverts if it would omit the gas of new storage. A simulation without a gas price
+    /// passes, because endpoints simulate with their highest gas limit by default.
+    function _startMeasuring() private returns (uint256 gasAtStart) {
+        gasAtStart = gasleft();
+        if (gasAtStart < GAS_CAP - MAX_INTRINSIC_GAS || gasAtStart > GAS_CAP || tx.gasprice == 0) return gasAtStart;
+        _probe = 1;
+        if (gasAtStart - gasleft() < NEW_SLOT_GAS) revert GasLimitTooHigh();
+        _probe = 0;
+        // The probe earns a refund, so it is not measured.
+        return gasleft();
+    }
 
     /// @dev Checks the terms before the expensive call, so that a relayer loses little if they have just changed.
     /// The next interval starts at `time`, but never before the last one has ended and never in the future.
@@ -387,11 +427,12 @@ contract GasDeposits is ReentrancyGuardTransient {
         return position != 0 && settings.openedBy != 0 && settings.openedBy != position;
     }
 
-    /// @dev Returns the rest of the caller's share, and moves its record to today.
+    /// @dev Returns the rest of the caller's share, and moves its record to today. The first write of a slot is the
+    /// expensive one and must precede the measurement, so the record gets one wei that `updateFeed` takes back.
     function _takeShare(address sponsor) private returns (uint256 left) {
         Share storage share = _shares[sponsor][msg.sender];
         left = _shareLeft(_accounts[sponsor], share);
-        if (left != UNLIMITED && share.day != _today()) (share.spent, share.day) = (0, _today());
+        if (left != UNLIMITED) (share.spent, share.day) = (share.day == _today() ? share.spent + 1 : 1, _today());
     }
 
     /// @dev The day's budget is the daily limit or, if that is less, what the deposit can pay in all.
@@ -410,33 +451,51 @@ contract GasDeposits is ReentrancyGuardTransient {
     }
 
     /// @dev Pays for an ordinary call, whose gas price `_admit` has checked.
-    function _reimburse(address sponsor, address target, uint256 gasAtStart, bytes memory call)
+    /// @param refundableGas The gas of third-party code, which bounds the refunds that this code can earn.
+    function _reimburse(address sponsor, address target, uint256 gasAtStart, bytes memory call, uint256 refundableGas)
         private
         returns (uint256 amount)
     {
         Account storage account = _accounts[sponsor];
         uint256 available = _available(account);
         uint256 maxGas = _targets[sponsor][target].maxGas;
-        amount = Math.min(_cost(maxGas, gasAtStart, call), maxGas * account.maxGasPrice);
+        uint256 most = maxGas * account.maxGasPrice;
+        (uint96 balance, uint96 spent) = (account.balance, _spentToday(account));
+        // The first write of a slot is the expensive one, so it must precede the measurement.
+        uint256 gasBeforeWrite = gasleft();
+        (account.spent, account.day) = (spent + 1, _today());
+        uint256 overheadGas = _overheadGas(gasBeforeWrite - gasleft());
+        amount = Math.min(_cost(maxGas, gasAtStart, call, overheadGas, refundableGas), most);
         if (amount > available) revert GasDepositTooSmall(available, amount);
-        (account.balance, account.spent, account.day) =
-        (account.balance - uint96(amount), _spentToday(account) + uint96(amount), _today());
+        (account.balance, account.spent) = (balance - uint96(amount), spent + uint96(amount));
         emit Reimbursed(sponsor, target, msg.sender, amount);
         _send(msg.sender, amount);
+    }
+
+    /// @dev The price of a write reveals Ethereum's fork. A rollup may adopt the fork's changes one by one, so there the
+    /// price says nothing about the intrinsic gas.
+    function _overheadGas(uint256 writeGas) private view returns (uint256) {
+        if (block.chainid != ETHEREUM && block.chainid != LOCAL_CHAIN) return LEAST_OVERHEAD_GAS;
+        return writeGas < FORKED_WRITE_GAS ? OVERHEAD_GAS_BEFORE_FORK : OVERHEAD_GAS_AFTER_FORK;
     }
 
     /// @dev Returns the cost of the gas used since `gasAtStart`. The transaction's own costs count only if an EOA calls
     /// this contract directly, because a contract could claim them once for each call in a batch.
     /// @param call The canonical encoding of the running call. See `GasPayments.paidCalldata`.
-    function _cost(uint256 maxGas, uint256 gasAtStart, bytes memory call) private view returns (uint256 amount) {
+    function _cost(uint256 maxGas, uint256 gasAtStart, bytes memory call, uint256 overheadGas, uint256 refundableGas)
+        private
+        view
+        returns (uint256 amount)
+    {
         if (msg.sender == tx.origin && msg.sender.code.length == 0) {
             bytes calldata data = GasPayments.paidCalldata(call);
-            gasAtStart += GasPayments.TRANSACTION_GAS + GasPayments.calldataGas(data);
+            gasAtStart += GasPayments.TRANSACTION_GAS + GasPayments.calldataGas(data) + overheadGas;
             amount = _l1Fee(data);
         }
+        uint256 price = GasPrices.refunded(UNLIMITED);
         uint256 gasUsed = gasAtStart + PAYMENT_GAS - gasleft();
         if (gasUsed > maxGas) revert GasAboveCap(maxGas, gasUsed);
-        amount += gasUsed * GasPrices.refunded(UNLIMITED);
+        amount += (gasUsed - Math.min(gasUsed / REFUND_QUOTIENT, refundableGas)) * price;
     }
 
     /// @dev Returns the L1 data fee of `data` on an OP Stack chain, or zero elsewhere. `getL1FeeUpperBound` would be

@@ -4,6 +4,7 @@ pragma solidity ^0.8.30;
 import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
+import {IFeeVault} from "./interfaces/IFeeVault.sol";
 import {IWorkflowStateMachine} from "./interfaces/IWorkflowStateMachine.sol";
 import {MachineViews} from "./libraries/MachineViews.sol";
 import {EventSchedule} from "./schedules/EventSchedule.sol";
@@ -122,6 +123,8 @@ contract Schedules {
 
     /// @notice Returns the schedules that hold ether or that their owner sponsors in the fee vault, among up to `most`
     /// schedules, starting at number `first`. Timed schedules and event schedules are numbered separately, from 1.
+    /// @return found The schedules.
+    /// @return balances Each schedule's ether, plus its owner's balance in the fee vault if the owner sponsors it.
     function funded(uint256 first, uint256 most, bool ofEvents)
         external
         view
@@ -130,13 +133,14 @@ contract Schedules {
         return _funded(ofEvents ? _eventSchedules : _schedules, first, most);
     }
 
-    /// @notice Returns all event schedules, oldest first, with their balances. Anyone can grow this list without bound,
-    /// so prefer the paginated `funded`.
+    /// @notice Returns all event schedules, oldest first, with their balances as in `funded`. Anyone can grow this list
+    /// without bound, so prefer the paginated `funded`.
     function forEvents() external view returns (address[] memory found, uint256[] memory balances) {
         found = _eventSchedules;
         balances = new uint256[](found.length);
+        address vault = MachineViews.feeVault(machine);
         for (uint256 i = 0; i < found.length; ++i) {
-            balances[i] = found[i].balance;
+            balances[i] = _fundsOf(vault, found[i]);
         }
     }
 
@@ -230,9 +234,9 @@ contract Schedules {
         uint256 length = 0;
         address vault = MachineViews.feeVault(machine);
         for (uint256 i = 0; i < found.length; ++i) {
-            address schedule = found[i];
-            if (schedule.balance == 0 && !_isSponsored(vault, schedule)) continue;
-            (found[length], balances[length]) = (schedule, schedule.balance);
+            uint256 funds = _fundsOf(vault, found[i]);
+            if (funds == 0) continue;
+            (found[length], balances[length]) = (found[i], funds);
             ++length;
         }
         assembly ("memory-safe") {
@@ -241,17 +245,27 @@ contract Schedules {
         }
     }
 
-    /// @dev Earlier vaults lack the function, and revert.
-    function _isSponsored(address vault, address schedule) private view returns (bool isSponsored) {
+    /// @dev A sponsored schedule has at least 1 wei, so that it stays listed while its owner's balance is empty.
+    function _fundsOf(address vault, address schedule) private view returns (uint256 funds) {
         address owner = _ownerOf(schedule);
-        bytes4 selector = bytes4(keccak256("sponsors(address,address)"));
+        funds = schedule.balance;
+        if (_readVault(vault, bytes4(keccak256("sponsors(address,address)")), owner, schedule) != 1) return funds;
+        return funds + Math.max(_readVault(vault, IFeeVault.creditOf.selector, address(0), owner), 1);
+    }
+
+    /// @dev Returns zero if there is no vault, or if it lacks the function.
+    function _readVault(address vault, bytes4 selector, address first, address second)
+        private
+        view
+        returns (uint256 word)
+    {
         assembly ("memory-safe") {
             let data := mload(0x40)
             mstore(data, selector)
-            mstore(add(data, 4), owner)
-            mstore(add(data, 36), schedule)
+            mstore(add(data, 4), first)
+            mstore(add(data, 36), second)
             let success := staticcall(gas(), vault, data, 68, data, 32)
-            isSponsored := and(success, eq(mload(data), 1))
+            word := mul(mload(data), and(success, eq(returndatasize(), 32)))
         }
     }
 

@@ -8,8 +8,12 @@ from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
-DEFAULT_GAS_PRICE_GWEI = 20
-DEFAULT_MAX_GAS = 1_000_000
+DEFAULT_GAS_PRICE_GWEI = 500
+"""The fee vault's default cap too, so that a service does not stop in parts. The daily limit bounds the cost."""
+DEFAULT_MAX_GAS = 5_000_000
+"""After the Amsterdam fork, the verifier takes 700,000 gas to store an operator at its first absence under a table.
+This covers an update with six such operators.
+"""
 DEFAULT_FEED_INTERVAL_S = 60
 
 

@@ -21,9 +21,9 @@ from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, known_flaws
 DERIVED_ADDRESSES = {
     "ERC1967Proxy": "0x8cCcE24E8e8bD364F6Ca50D1D19fD77645c4Ea36",
     "ExecutionCover": "0x66721eBe082dcC02fE29A6422E565B0205AC9B0E",
-    "GasDeposits": "0xE20B4557c04009eca9E7B0Ba62b8f44ecb2e4636",
+    "GasDeposits": "0x3d529E19B8e5f440418957Ad3D02AD7eBE13108E",
     "Releases": "0x5FDEf45666dfc213b4c8Ae9E255e3Cbdfd46D161",
-    "Renewals": "0x88c7f1347dd3d1C1d457E251E1F074DC315ae0af",
+    "Renewals": "0x8232fBae3bcb0248e70be6Ddfb39E7316075E62D",
     "TimelockController": "0xe6f4003B126AE494d4A885269D440E4495C40921",
 }
 """The contracts that nodes and commands find by computing the address, if no setting or record has it. These are the
@@ -43,6 +43,11 @@ def test_the_earlier_gas_deposits_are_found_at_their_released_address() -> None:
     assert [build.create2_address() for build in builds_of("GasDeposits")[:-1]] == [
         *reversed(EARLIER_GAS_DEPOSITS)
     ]
+
+
+def test_the_earlier_renewals_are_found_at_their_released_address() -> None:
+    earlier = [compute_create2_address(build.contract.bytecode) for build in builds_of("Renewals")[:-1]]
+    assert list(map(str, earlier)) == ["0x88c7f1347dd3d1C1d457E251E1F074DC315ae0af"]
 
 
 def test_the_released_files_are_those_that_were_frozen(released_builds: ModuleType) -> None:

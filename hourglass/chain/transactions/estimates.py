@@ -25,6 +25,10 @@ POSSIBLY_OUT_OF_GAS = frozenset({Reason.CALL_REFUSED, Reason.CERTIFICATE_REJECTE
 
 A certificate verifier that runs out of gas reports the certificate as invalid.
 """
+GAS_ABOVE_CAP = "GasAboveCap"
+"""The error of a call that uses more gas than a gas deposit pays for. A limit above GAS_CAP would hide the gas of new
+storage from the contract, so the call would succeed, and its sender would bear that gas.
+"""
 
 
 @dataclass
@@ -88,7 +92,8 @@ class GasEstimates:
             if at == "pending" and not error.is_revert:
                 return await self._estimate_with_rpc(transaction, "latest")
             refusal = self.calls.translate_error("eth_estimateGas", error)
-            if refusal.reason not in POSSIBLY_OUT_OF_GAS:
+            is_over_cap = isinstance(refusal, RevertedError) and refusal.error_name == GAS_ABOVE_CAP
+            if refusal.reason not in POSSIBLY_OUT_OF_GAS or is_over_cap:
                 raise refusal from error
             return await self._estimate_above_cap(transaction, at, refusal)
 
