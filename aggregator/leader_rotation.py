@@ -190,6 +190,8 @@ A successful delivery to the consumer resets the count.
 FEED_RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=60.0, max_local_backoff_s=60.0)
 """The retry policy for writing stream values to feed contracts. Retries never stop, because a later value may succeed.
 """
+TOP_UP_POLL_S = 12.0
+"""Maximum seconds between two tries of a job that waits for a payer's balance or budget."""
 SCHEDULE_RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=300.0)
 PAYMENT_RETRY_POLICY = RetryPolicy(initial_backoff_s=30.0, max_backoff_s=30.0)
 TIMEOUT_RETRY_POLICY = RetryPolicy(

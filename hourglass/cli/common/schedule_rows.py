@@ -9,8 +9,9 @@ from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.client import ScheduleView
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
-from hourglass.extensions.schedules.contracts.status import is_active, is_deposit_low
+from hourglass.extensions.schedules.contracts.status import describe_schedule, is_active, is_deposit_low
 from hourglass.extensions.schedules.contracts.status_reader import ScheduleReport
+from hourglass.reasons import Reason
 from hourglass.workflow.schedules import UNLIMITED_RUNS
 
 DATE_LENGTH = len("2026-12-31")
@@ -23,11 +24,12 @@ def schedule_row(overview: ScheduleOverview) -> dict[str, Any]:
         "workflow": overview.workflow,
         "every": overview.starts,
         "next": _format_time(overview.next_at) if overview.next_at and not overview.is_paused else "",
-        "deposit": ETHER.format_amount(overview.balance_wei),
+        "deposit": ETHER.format_amount(overview.funds_wei),
         "lasts until": _format_time(overview.lasts_until)[:DATE_LENGTH]
         if overview.lasts_until and schedule_state(overview) == "running"
         else "",
         "state": schedule_state(overview),
+        "paid from": "" if overview.sponsor is None else "owner's balance",
     }
 
 
@@ -37,13 +39,18 @@ def schedule_state(overview: ScheduleOverview) -> str:
         return "paused"
     if not is_active(overview):
         return "ended"
-    return "out of money" if overview.balance_wei == 0 else "running"
+    is_blocked = overview.sponsor is not None and (overview.obstacle or not overview.can_pay)
+    return "out of money" if is_blocked or overview.funds_wei == 0 else "running"
 
 
 def warn_about_low_deposits(schedules: Iterable[ScheduleOverview], now: int) -> None:
-    """Warn about each schedule whose deposit will run out within a few days."""
+    """Warn about each schedule whose funds will run out within a few days."""
     for overview in schedules:
-        if is_deposit_low(overview, now):
+        if overview.sponsor is not None:
+            status = describe_schedule(overview, now)
+            if status.cause in (Reason.BALANCE_SPENT, Reason.SCHEDULE_RUNS_DRY):
+                print_note(f"→ {overview.schedule}: {status.sentence} {status.advice}")
+        elif is_deposit_low(overview, now):
             print_note(
                 f"→ {overview.schedule} will soon run out of ether: add some with `hourglass schedule deposit "
                 f"{overview.schedule} ETHER`."
@@ -55,7 +62,12 @@ def schedule_details(inquiry: ScheduleReport, timed: ScheduleView | None) -> dic
     overview, fields = inquiry.stands, schedule_row(inquiry.stands) | {"owner": str(inquiry.stands.owner)}
     if overview.limits is not None:
         per_day = ETHER.format_amount(overview.limits.per_day_wei)
-        fields["spent today"] = f"{ETHER.format_amount(overview.spent_today_wei)} of {per_day}"
+        spent = ETHER.format_amount(overview.spent_today_wei)
+        is_limiting = overview.sponsor is None or overview.limits.per_day_wei < overview.sponsor.budget
+        fields["spent today"] = f"{spent} of {per_day}" if is_limiting else spent
+    if (sponsor := overview.sponsor) is not None:
+        spent, budget = map(ETHER.format_amount, (sponsor.spent_today, sponsor.budget))
+        fields["owner spent today"] = f"{spent} of {budget}"
     if overview.starts_per_day is not None:
         fields["starts per day"] = overview.starts_per_day
     fields["refunds"] = ETHER.format_amount(overview.credit_wei)

@@ -35,13 +35,19 @@ class SchedulePage:
 
     @property
     def deposit(self) -> str:
-        """The formatted balance."""
-        return format_ether(self.overview.balance_wei)
+        """The formatted funds."""
+        whose = "" if self.overview.sponsor is None else " (owner's balance)"
+        return format_ether(self.overview.funds_wei) + whose
 
     @property
     def daily_limit(self) -> str:
         """The formatted daily spending limit, or an empty string if it is unknown."""
-        return "" if self.overview.limits is None else format_ether(self.overview.limits.per_day_wei)
+        limits, sponsor = self.overview.limits, self.overview.sponsor
+        if limits is None:
+            return ""
+        return format_ether(
+            limits.per_day_wei if sponsor is None else min(limits.per_day_wei, sponsor.budget)
+        )
 
 
 def build_schedule_page(

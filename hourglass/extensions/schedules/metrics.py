@@ -25,7 +25,8 @@ DUE = define_metric(
 DEPOSIT_EXHAUSTION_TIME = define_metric(
     "schedule_dry_timestamp_seconds",
     GAUGE,
-    "Estimated time at which a schedule's deposit is used up, for the active schedules with the most ether. A "
+    "Estimated time at which a schedule's deposit or its sponsor's balance is used up, for the active schedules "
+    "with the most ether. A "
     "renewal account appears, with the time of its last check, while it cannot pay for renewing each running stream.",
     "schedule",
     "owner",
@@ -56,7 +57,7 @@ def schedule_metric_families(
         for overview in (() if work is None else work.overview)
         if overview.lasts_until and is_active(overview)
     ]
-    richest = sorted(active, key=lambda overview: overview.balance_wei, reverse=True)[:MAX_SCHEDULE_SERIES]
+    richest = sorted(active, key=lambda overview: overview.funds_wei, reverse=True)[:MAX_SCHEDULE_SERIES]
     times = [(overview.schedule, overview.owner, overview.lasts_until or 0) for overview in richest]
     times += low_accounts[:MAX_SCHEDULE_SERIES]
     yield DEPOSIT_EXHAUSTION_TIME.with_samples(

@@ -52,7 +52,7 @@ class ScheduleNeeds:
             if overview.is_creator_owned
             and overview.is_registered
             and is_active(overview)
-            and overview.balance_wei
+            and overview.funds_wei
             and overview.can_pay
         )
         known = self._known = {key: self._known[key] for key in scheduled if key in self._known}

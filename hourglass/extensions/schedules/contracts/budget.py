@@ -2,16 +2,21 @@
 
 A start pays every phase's fee and its streams' whole deposit. All of that counts against the daily limit, although the
 unused part returns later as credit in the fee vault, which the schedule collects when it needs to.
+A sponsored schedule pays from its owner's balance instead, which the owner's other schedules share.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from math import ceil
 
+from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.chain.fees.terms import MARGIN_GAS, Terms
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.workflow.alarms import most_actions
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules import (
     DAY_S,
+    MAX_FORECAST_DAYS,
     Overlap,
     RecentSpending,
     Schedule,
@@ -37,6 +42,11 @@ GAS_SPIKE_FACTOR = 100
 """The default limit also covers the gas of one start at this multiple of the current price."""
 RESERVED_STARTS = 6
 """The starts that a forecast sets aside if alarms or events cause them, so that the alert precedes a burst's end."""
+RESULT_GAS_RATIO = 1.1
+"""The gas of a result, as a multiple of the gas of a start. Both grow alike with the price of storage."""
+DELIVERY_GAS = 250_000
+LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
+"""`VaultStarts.RESULT_GAS` and `START_GAS`. A balance must cover them at up to twice the gas price."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +59,43 @@ class Funding:
     rate: StreamRate | None = None
     credit_wei: int = 0
     """The refunds that the schedule has not collected yet."""
+    terms: Terms | None = None
+    """Set if the vault charges gas at cost. `fee_wei` then includes a deposit for gas."""
+    sponsor: PayerAccount | None = None
+    """The owner's account, if it pays for the starts."""
+    obstacle: str = ""
+    """The error with which the vault would reject a start from `sponsor`, or an empty string."""
+
+    @property
+    def most_fees_wei(self) -> int:
+        """The fees of an execution that runs until its timeouts, without the deposit for gas."""
+        deposit_wei = 0 if self.terms is None else self.terms.gas_deposit * len(self.definition.phases)
+        return max(0, self.fee_wei - deposit_wei)
+
+    @property
+    def execution_gas(self) -> int:
+        """The gas that a payer is charged at cost for one execution, including its start."""
+        phases = self.definition.phases
+        gas = START_GAS + len(phases) * (int(RESULT_GAS_RATIO * START_GAS) + MARGIN_GAS)
+        # A definition does not name its consumers, so one delivery is assumed if the sponsor could pay for it.
+        is_delivered = self.sponsor is not None and not self.definition.has_only_streams
+        return gas + is_delivered * DELIVERY_GAS
+
+    def needed_wei(self, gas_price_wei: int) -> int:
+        """Return the funds without which a start fails."""
+        if self.sponsor is None or self.terms is None:
+            return self.fee_wei + START_GAS * gas_price_wei
+        gas = len(self.definition.phases) * LOCKED_RESULT_GAS + LOCKED_START_GAS
+        return self.most_fees_wei + gas * min(2 * gas_price_wei, self.terms.max_gas_price_wei)
+
+    def kept_wei(self, gas_price_wei: int) -> int:
+        """Return the cost of an execution after its refunds."""
+        gas_wei = START_GAS * gas_price_wei
+        if self.terms is None:
+            # Settling and refunding a stream take about as much gas as its start.
+            return self.fee_wei + gas_wei - max(0, self.allowance_wei - gas_wei)
+        cost_wei = self.most_fees_wei + self.execution_gas * gas_price_wei
+        return cost_wei if self.sponsor is not None else min(cost_wei, self.fee_wei + gas_wei)
 
     @property
     def allowance_wei(self) -> int:
@@ -70,6 +117,15 @@ class Usage:
     per_day_wei: int
     gas_price_wei: int
     """The current gas price, up to the schedule's limit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Demand:
+    """What a sponsored schedule takes from its owner's balance."""
+
+    daily_wei: int
+    reserve_wei: int
+    """The balance below which a start may fail."""
 
 
 def starts_on_demand(definition: WorkflowDefinition, timing: Schedule | None) -> bool:
@@ -126,8 +182,7 @@ def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, fund
     start_wei = funding.fee_wei + gas_wei
     if not start_wei:
         return None
-    # Settling and refunding a stream take about as much gas as its start.
-    kept_wei = start_wei - max(0, funding.allowance_wei - gas_wei)
+    kept_wei = funding.kept_wei(usage.gas_price_wei)
     reserve_wei = start_wei
     if starts_on_demand(funding.definition, timing):
         reserve_wei = max(start_wei, min(RESERVED_STARTS * start_wei, usage.per_day_wei))
@@ -141,6 +196,38 @@ def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, fund
     gross_wei = spare_wei * start_wei // max(kept_wei, 1)
     until = estimate_depletion_time(gross_wei, spent, usage.per_day_wei, usage.now, expected_wei, idle_s)
     return None if until is None else until + wait_s
+
+
+def estimate_demand(usage: Usage, funding: Funding) -> Demand:
+    """Return a sponsored schedule's demand: that of its timing, or of its recent starts if those cost more."""
+    timing, spent, price, definition = usage.timing, usage.spent, usage.gas_price_wei, funding.definition
+    idle_s = 0 if timing is None or timing.overlap is Overlap.START else _idle_s(definition)
+    starts = 0 if timing is None else estimate_starts_per_day(timing, idle_s)
+    # The schedule records only the gas of its starts, to which an execution's other gas is proportional.
+    days = usage.now / DAY_S - (spent.day_before or spent.day)
+    recorded_wei = (spent.wei + spent.wei_before) / max(days, idle_s / DAY_S, 1)
+    extra_starts = max(0, recorded_wei / (START_GAS * max(price, 1)) - starts)
+    # An alarm ends its stream, so further starts do not add ticks.
+    extra_wei = funding.kept_wei(price)
+    if idle_s and funding.terms is not None:
+        phase_fees_wei = min(funding.most_fees_wei, funding.terms.phase_fee * len(definition.phases))
+        extra_wei -= funding.most_fees_wei - phase_fees_wei
+    reserve_wei = funding.needed_wei(price)
+    if starts_on_demand(definition, timing):
+        reserve_wei += (RESERVED_STARTS - 1) * extra_wei
+    return Demand(int(starts * funding.kept_wei(price) + extra_starts * extra_wei), reserve_wei)
+
+
+def forecast_balance(sponsor: PayerAccount, demands: Sequence[Demand], now: int) -> int | None:
+    """Return the time from which a balance may fail to pay for a start of these schedules, or None if unforeseeable."""
+    spare_wei = sponsor.balance - max(demand.reserve_wei for demand in demands)
+    if spare_wei < 0:
+        return now
+    # Today's spending also shows what no schedule causes, such as the owner's own starts.
+    daily_wei = max(min(sum(demand.daily_wei for demand in demands), sponsor.budget), sponsor.spent_today)
+    if spare_wei >= daily_wei * MAX_FORECAST_DAYS:
+        return None
+    return now + spare_wei * DAY_S // daily_wei
 
 
 def _idle_s(definition: WorkflowDefinition) -> int:

@@ -15,9 +15,11 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.endpoints.urls import mask_url
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import ChainLog
 from hourglass.chain.tables.operator_sets import require_valid_tables
+from hourglass.chain.transactions.pricing import cap_tip_to_refund
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
@@ -46,6 +48,7 @@ from hourglass.extensions.schedules.contracts.overviews import (
     decode_event_overview,
     decode_spending,
     decode_timed_overview,
+    share_balances,
 )
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
@@ -56,6 +59,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartRejection,
 )
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
+from hourglass.extensions.schedules.contracts.sponsors import MAX_READS_PER_PAGE, Sponsors
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import (
@@ -79,6 +83,8 @@ GAS_HEADROOM_PERCENT = 130
 
 The gas needs a margin because the schedule uses extra gas to reimburse the sender.
 """
+NEXT_BASE_FEE_PERMILLE = 1_125
+"""The highest base fee of the next block, in thousandths of the latest (EIP-1559)."""
 TABLE_CHECK_INTERVAL_S = 60.0
 """Minimum interval between checks that a scheduled workflow's operator tables are still valid."""
 
@@ -108,6 +114,7 @@ class EvmSchedules(LogBasedSchedules):
 
     chain: EvmChain
     address: Address
+    sponsors: Sponsors = field(init=False)
     _lists: ContractLists = field(init=False)
     _listed: dict[bool, ScheduleList] = field(init=False)
     """The lists of known schedules. The key is True for event schedules and False for time-based schedules."""
@@ -120,10 +127,11 @@ class EvmSchedules(LogBasedSchedules):
     """For each workflow, the event loop time until which its operator tables are assumed to be valid."""
 
     def __post_init__(self) -> None:
+        self.sponsors = Sponsors(self.chain)
         self._lists = ContractLists(self.chain, self.address)
         self._listed = {
             for_events: ScheduleList(
-                read, partial(self._read_overview_page, for_events=for_events), self._is_registered
+                read, partial(self._read_served_page, for_events=for_events), self._is_registered
             )
             for for_events, read in (
                 (False, self._lists.poll_timed_schedules),
@@ -188,7 +196,41 @@ class EvmSchedules(LogBasedSchedules):
                 if error.reason is not Reason.TABLE_DISABLED:
                     raise
                 return StartRejection(error.reason, error.detail)
+            if obstacle := await self._check_sponsor(occurrence):
+                return StartRejection(Reason.BALANCE_SPENT, obstacle)
+        elif found.reason in (Reason.SCHEDULE_UNPAID, Reason.BALANCE_SPENT):
+            self.sponsors.expire(occurrence.schedule)
         return found
+
+    async def _check_sponsor(self, occurrence: Occurrence) -> str:
+        """Return the error if the sponsor could not pay at the next block's base fee, which no simulation uses."""
+        known = self._listed[occurrence.event is not None].find(occurrence.schedule)
+        if known is None or known.sponsor is None or (vault := await self.sponsors.vault()) is None:
+            return ""
+        workflow = await self.chain.latest_workflow(known.creator, known.workflow)
+        if workflow is None or not await vault.sponsors(known.owner, known.schedule):
+            return ""
+        payload = b"" if known.is_for_events else (await self.timing(known.schedule)).payload
+        error = await self._check_start(vault, known.owner, known.schedule, workflow, payload)
+        # The start itself may end the previous execution, so only the simulation can count the running ones.
+        return "" if error.startswith("TooManyRunning") else error
+
+    async def _check_start(
+        self,
+        vault: AtCostVault,
+        owner: Address,
+        account: Address,
+        workflow: RegisteredWorkflow,
+        payload: bytes,
+    ) -> str:
+        """Return the error with which the owner's balance or budget would reject a start, or an empty string."""
+        base_fee = (await self.chain.fees()).base_fee_wei * NEXT_BASE_FEE_PERMILLE // 1_000
+        phase_count = len(workflow.definition.phases)
+        try:
+            await vault.check_start(owner, workflow.workflow_id, account, payload, phase_count, base_fee)
+        except RevertedError as error:
+            return error.detail if error.reason is Reason.BALANCE_SPENT else ""
+        return ""
 
     async def _check_tables(self, occurrence: Occurrence) -> None:
         """Raise `ChainError(TABLE_DISABLED)` if an operator table of the scheduled workflow is disabled."""
@@ -208,7 +250,7 @@ class EvmSchedules(LogBasedSchedules):
         fails."""
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
         try:
-            fees = await self.chain.fees()
+            fees = cap_tip_to_refund(await self.chain.fees())
             rejection = check_gas_price(
                 fees.base_fee_wei + fees.priority_fee_wei, await self.limits(schedule)
             )
@@ -257,11 +299,15 @@ class EvmSchedules(LogBasedSchedules):
 
     async def list_timed_overviews(self) -> tuple[ScheduleOverview, ...]:
         """Return the state of all time-based schedules, oldest first."""
-        return await self._read_all_overviews(await self._all_timed_schedules(), for_events=False)
+        return await self._read_all_overviews(
+            await self._all_timed_schedules(), for_events=False, is_fresh=True
+        )
 
     async def list_event_overviews(self) -> tuple[ScheduleOverview, ...]:
         """Return the state of the event schedules, including those without funds."""
-        return await self._read_all_overviews(await self._lists.list_all_event_schedules(), for_events=True)
+        return await self._read_all_overviews(
+            await self._lists.list_all_event_schedules(), for_events=True, is_fresh=True
+        )
 
     async def read_overviews(
         self, addresses: Sequence[Address], for_events: bool = False
@@ -298,10 +344,16 @@ class EvmSchedules(LogBasedSchedules):
             return None
 
     async def _read_all_overviews(
+        self, addresses: Sequence[Address], for_events: bool, is_fresh: bool = False
+    ) -> tuple[ScheduleOverview, ...]:
+        found = await _read_in_pages(partial(self._read_overview_page, for_events=for_events), addresses)
+        return tuple(await _read_in_pages(partial(self.sponsors.apply, is_fresh=is_fresh), found))
+
+    async def _read_served_page(
         self, addresses: Sequence[Address], for_events: bool
     ) -> tuple[ScheduleOverview, ...]:
-        return tuple(
-            await _read_in_pages(partial(self._read_overview_page, for_events=for_events), addresses)
+        return await self.sponsors.apply(
+            await self._read_overview_page(addresses, for_events), MAX_READS_PER_PAGE
         )
 
     async def _read_overview_page(
@@ -310,7 +362,7 @@ class EvmSchedules(LogBasedSchedules):
         """Read one page of schedules. Raises `ChainError` if the page is too large or a schedule cannot be decoded."""
         if not addresses:
             return ()
-        now, fees = (await self.chain.head()).timestamp, await self.chain.fees()
+        now, fees = (await self.chain.head()).timestamp, cap_tip_to_refund(await self.chain.fees())
         gas_price = fees.base_fee_wei + fees.priority_fee_wei
         (found,) = await self._read_factory(
             "eventOverview" if for_events else "overview", list(map(str, addresses))
@@ -347,6 +399,13 @@ class EvmSchedules(LogBasedSchedules):
             return funding  # A start reports the pricer's error.
         if price.token is not None:
             return funding
+        if (at_cost := await self.sponsors.as_at_cost(vault.address)) is not None:
+            funding = replace(funding, fee_wei=price.amount, terms=await at_cost.terms())
+            owner = await self.chain.view_or_none(_timed_schedule_contract(), address, "owner")
+            if owner is None or (sponsor := await self.sponsors.read(address, owner)) is None:
+                return funding
+            obstacle = await self._check_start(at_cost, owner, address, workflow, payload)
+            return replace(funding, sponsor=sponsor, obstacle=obstacle)
         meter = await StreamMeter.of_vault(vault) if longest_stream_s(definition) else None
         return replace(funding, fee_wei=price.amount, rate=None if meter is None else await meter.rate(None))
 
@@ -362,7 +421,7 @@ class EvmSchedules(LogBasedSchedules):
                 refined[index] = await self.refine_forecast(overview)
             except FORECAST_ERRORS as error:
                 log.warning("a schedule has no forecast", schedule=str(overview.schedule), detail=str(error))
-        return refined
+        return share_balances(refined)
 
     async def add_trigger_names(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Add the names of the workflow and phase whose results trigger the schedule."""
@@ -387,6 +446,7 @@ class EvmSchedules(LogBasedSchedules):
                 Reason.UNKNOWN_NAME, f"{address} is not a schedule of {self.chain.state_machine}."
             )
         for_events = await self.chain.schedule_start_block(address, await self.chain.head()) is not None
+        self.sponsors.expire(address)
         found = await self.read_overviews((address,), for_events)
         if not found:
             raise ChainError(

@@ -88,6 +88,10 @@ class ScheduleList:
         }
         return tuple(self._tracked.values())
 
+    def find(self, schedule: Address) -> ScheduleOverview | None:
+        """Return a schedule's state as of the last poll, or None if the schedule is not tracked."""
+        return self._tracked.get(schedule)
+
     def workflow_of(self, schedule: Address) -> tuple[Address, str] | None:
         """Return the creator and name of a schedule's workflow, or None if the schedule is not tracked."""
         overview = self._tracked.get(schedule)
@@ -142,7 +146,7 @@ def serving_priority(overview: ScheduleOverview) -> tuple[bool, bool, int]:
     return (
         not overview.is_creator_owned,
         not (overview.can_pay and overview.is_registered),
-        -overview.balance_wei,
+        -overview.funds_wei,
     )
 
 

@@ -23,8 +23,8 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_AD
 
 MAX_FULL_READ = 500
 """The maximum length of a schedule list that is read in full. For longer lists, unfunded schedules may be skipped."""
-ADDRESS_PAGE_SIZE = 1_000
-"""Number of list entries per request when only addresses are read."""
+ADDRESS_PAGE_SIZE = 500
+"""Number of list entries per request when only addresses are read. `funded` takes 13,000 gas per empty schedule."""
 
 
 @dataclass(slots=True)

@@ -1,15 +1,26 @@
 """Converts the results of the `Schedules` contract's overview functions to `ScheduleOverview` objects."""
 
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
 from hourglass.chain.decoding import DECODING_ERRORS
+from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.budget import START_GAS, Funding, Usage, forecast_depletion
+from hourglass.extensions.schedules.contracts.budget import (
+    START_GAS,
+    Demand,
+    Funding,
+    Usage,
+    estimate_demand,
+    forecast_balance,
+    forecast_depletion,
+)
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
-from hourglass.workflow.schedules import RecentSpending
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import DAY_S, RecentSpending
 
 NEVER = 2**40 - 1
 MIN_START_GAS = 100_000
@@ -65,11 +76,20 @@ def decode_event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int)
     )
 
 
+def apply_sponsor(overview: ScheduleOverview, sponsor: PayerAccount) -> ScheduleOverview:
+    """Mark a schedule as paid from its owner's balance."""
+    least_wei = max(1, 0 if overview.usage is None else MIN_START_GAS * overview.usage.gas_price_wei)
+    return replace(overview, sponsor=sponsor, can_pay=min(sponsor.balance, sponsor.budget) >= least_wei)
+
+
 def apply_funding(overview: ScheduleOverview, funding: Funding | None) -> ScheduleOverview:
     """Add the fields that depend on the workflow's fee and the schedule's refunds."""
     usage = overview.usage
     if usage is None or funding is None:
         return overview
+    if overview.sponsor is not None and funding.terms is not None:
+        return _apply_sponsored_funding(overview, usage, overview.sponsor, funding)
+    funding = replace(funding, sponsor=None)
     start_wei = funding.fee_wei + START_GAS * usage.gas_price_wei
     return replace(
         overview,
@@ -79,6 +99,48 @@ def apply_funding(overview: ScheduleOverview, funding: Funding | None) -> Schedu
         starts_per_day=usage.per_day_wei // start_wei if start_wei else None,
         can_pay=overview.balance_wei + funding.credit_wei >= MIN_START_GAS * usage.gas_price_wei,
     )
+
+
+def _apply_sponsored_funding(
+    overview: ScheduleOverview, usage: Usage, sponsor: PayerAccount, funding: Funding
+) -> ScheduleOverview:
+    # A running execution releases its lock before the next start, and each day has a new budget.
+    is_current = funding.sponsor == sponsor and not sponsor.running
+    is_later = (overview.next_at or 0) // DAY_S > usage.now // DAY_S
+    has_ended = is_later and sponsor.spent_today and funding.obstacle.startswith("BudgetSpent")
+    funding = replace(funding, sponsor=sponsor)
+    demand, start_wei = estimate_demand(usage, funding), funding.kept_wei(usage.gas_price_wei)
+    starts = usage.per_day_wei // max(1, START_GAS * usage.gas_price_wei)
+    overview = replace(
+        overview,
+        demand=demand,
+        obstacle=funding.obstacle if is_current and not has_ended else "",
+        credit_wei=funding.credit_wei,
+        start_wei=start_wei,
+        starts_per_day=min(starts, sponsor.budget // start_wei) if start_wei else None,
+    )
+    return _apply_demands(overview, [demand])
+
+
+def share_balances(overviews: Iterable[ScheduleOverview]) -> list[ScheduleOverview]:
+    """Correct the forecasts of sponsored schedules for the other schedules that spend the same balance."""
+    found, demands = list(overviews), dict[Address, list[Demand]]()
+    for overview in found:
+        if overview.demand is not None and overview.is_active:
+            demands.setdefault(overview.owner, []).append(overview.demand)
+    return [
+        _apply_demands(overview, shared)
+        if overview.demand is not None and len(shared := demands.get(overview.owner, [])) > 1
+        else overview
+        for overview in found
+    ]
+
+
+def _apply_demands(overview: ScheduleOverview, demands: list[Demand]) -> ScheduleOverview:
+    assert overview.sponsor is not None
+    assert overview.usage is not None
+    until = forecast_balance(overview.sponsor, demands, overview.usage.now)
+    return replace(overview, lasts_until=None if until is None else max(until, overview.next_at or 0))
 
 
 def decode_spending(spending: tuple[Any, ...]) -> RecentSpending:

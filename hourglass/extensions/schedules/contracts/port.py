@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from hourglass.chain.calls import CallContract
-from hourglass.extensions.schedules.contracts.budget import Funding, Usage
+from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.extensions.schedules.contracts.budget import Demand, Funding, Usage
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import UNLIMITED_RUNS, Schedule
@@ -107,6 +108,7 @@ class ScheduleOverview:
     """
     is_paused: bool
     balance_wei: int
+    """The schedule's own deposit, which a sponsored schedule does not spend."""
     starts: str = ""
     """A description of the trigger: an interval such as "5m", a cron expression, or "event of 0x…"."""
     awaits: "EventSchedule | None" = None
@@ -115,11 +117,11 @@ class ScheduleOverview:
     """The schedule's spending limits, or None if they are unknown."""
     spent_today_wei: int = 0
     lasts_until: int | None = None
-    """The estimated time at which the deposit runs out, or None if there is no estimate."""
+    """The estimated time at which the funds run out, or None if there is no estimate."""
     due_at: int | None = None
     """The timestamp of the occurrence that can be started now, or None if nothing is due."""
     can_pay: bool = True
-    """True if the deposit covers a start at the current gas price."""
+    """True if the funds cover a start at the current gas price."""
     is_registered: bool = True
     """True if `creator` is known to have registered the schedule's workflow."""
     usage: Usage | None = field(default=None, compare=False)
@@ -130,11 +132,28 @@ class ScheduleOverview:
     """The fee and gas of one start at the current prices, or None if the prices are unknown."""
     starts_per_day: int | None = None
     """The starts that the daily limit allows at the current prices, or None if the prices are unknown."""
+    sponsor: PayerAccount | None = None
+    """The owner's balance and budget in the fee vault, if they pay for this schedule."""
+    demand: Demand | None = None
+    """What a sponsored schedule takes from that balance, once its funding has been read."""
+    obstacle: str = ""
+    """The vault's error for the next start of a sponsored schedule, or an empty string if none is foreseen."""
+
+    @property
+    def funds_wei(self) -> int:
+        """The ether that pays for starts: the sponsor's balance, or the schedule's own deposit."""
+        return self.balance_wei if self.sponsor is None else self.sponsor.balance
 
     @property
     def is_creator_owned(self) -> bool:
         """True if the schedule's owner is the account that registered its workflow."""
         return self.owner == self.creator and self.is_registered
+
+    @property
+    def is_active(self) -> bool:
+        """True if the schedule is neither paused nor ended."""
+        has_runs = self.limits is None or self.limits.runs > 0
+        return has_runs and not self.is_paused and (self.is_for_events or self.next_at is not None)
 
     @property
     def is_for_events(self) -> bool:

@@ -21,6 +21,8 @@ RECREATE_ADVICE = (
     "Create the schedule again: current schedules reimburse each start immediately, and are served in order of "
     "their deposit. Then remove the old schedule with `hourglass schedule delete`."
 )
+BALANCE_ADVICE = "The schedule's owner can add funds with `hourglass fees deposit ETHER`."
+BUDGET_ADVICE = "The schedule's owner can raise the budget with `hourglass fees deposit 0 --per-day ETHER`."
 CONTRACT_ERROR_PATTERN = re.compile(r"(\w+)\((.*)\)", re.DOTALL)
 
 
@@ -88,12 +90,11 @@ def describe_schedule(
     found = _describe_state(schedule, now, due, refusal, before)
     if not is_deposit_low(schedule, now) or found.cause is not None:
         return found
-    deposit, until = (
-        format_ether(schedule.balance_wei + schedule.credit_wei),
-        format_time(schedule.lasts_until or now),
-    )
+    funds = f"Its deposit of {format_ether(schedule.balance_wei + schedule.credit_wei)}"
+    if schedule.sponsor is not None:
+        funds = f"Its owner's balance of {format_ether(schedule.sponsor.balance)}"
     return ScheduleStatus(
-        f"{found.sentence} Its deposit of {deposit} lasts until about {until}.",
+        f"{found.sentence} {funds} lasts until about {format_time(schedule.lasts_until or now)}.",
         Reason.SCHEDULE_RUNS_DRY,
         _deposit_advice(schedule),
     )
@@ -110,8 +111,7 @@ def is_deposit_low(schedule: ScheduleOverview, now: int) -> bool:
 
 def is_active(schedule: ScheduleOverview) -> bool:
     """Return True if the schedule is neither paused nor ended."""
-    has_runs = schedule.limits is None or schedule.limits.runs > 0
-    return has_runs and not schedule.is_paused and (schedule.is_for_events or schedule.next_at is not None)
+    return schedule.is_active
 
 
 def _describe_state(
@@ -134,11 +134,18 @@ def _describe_state(
         return ScheduleStatus(ended, Reason.NOT_DUE, left if schedule.balance_wei else "")
     if not refusal and not schedule.is_registered:
         refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
-    if refusal:
+    if refusal := refusal or schedule.obstacle:
         found = explain_contract_error(refusal, schedule)
         problem = "cannot start executions" if due is None else f"has not started {due}"
         return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
-    if schedule.balance_wei == 0:
+    if schedule.sponsor is not None and not schedule.can_pay:
+        funds = (
+            f"its owner has a balance of {format_ether(schedule.sponsor.balance)} and a daily budget of "
+            f"{format_ether(schedule.sponsor.budget)}"
+        )
+        advice = BUDGET_ADVICE if schedule.sponsor.budget < schedule.sponsor.balance else BALANCE_ADVICE
+        return ScheduleStatus(f"{name} cannot start executions: {funds}.", Reason.BALANCE_SPENT, advice)
+    if schedule.funds_wei == 0:
         return ScheduleStatus(
             f"{name} has no deposit, so it cannot start executions.",
             Reason.SCHEDULE_UNPAID,
@@ -221,6 +228,26 @@ def explain_contract_error(refusal: str, schedule: ScheduleOverview) -> Schedule
                 f"a start costs {format_ether(int(needed))}, but its deposit holds {format_ether(int(left))}"
             )
             return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
+        case "BalanceTooLow", [needed, left]:
+            return ScheduleStatus(
+                f"a start needs {format_ether(int(needed))}, but its owner's balance is {format_ether(int(left))}",
+                Reason.BALANCE_SPENT,
+                BALANCE_ADVICE,
+            )
+        case "BudgetSpent", [needed, left]:
+            return ScheduleStatus(
+                f"a start needs {format_ether(int(needed))}, but only {format_ether(int(left))} is left of its "
+                "owner's daily budget",
+                Reason.BALANCE_SPENT,
+                f"The budget renews at midnight (UTC). {BUDGET_ADVICE}",
+            )
+        case "TooManyRunning", [budget, needed]:
+            return ScheduleStatus(
+                f"with this start, its owner's executions could cost {format_ether(int(needed))} a day, but the "
+                f"daily budget is {format_ether(int(budget))}",
+                Reason.BALANCE_SPENT,
+                BUDGET_ADVICE,
+            )
         case "DailyLimitReached", [maximum, wanted]:
             return ScheduleStatus(
                 f"its daily limit is {format_ether(int(maximum))}, and another start would raise today's spending to "
@@ -272,4 +299,6 @@ def format_ether(wei: int) -> str:
 
 
 def _deposit_advice(schedule: ScheduleOverview) -> str:
+    if schedule.sponsor is not None:
+        return BALANCE_ADVICE
     return f"Add funds with `hourglass schedule deposit {schedule.schedule} ETHER`."

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import structlog
 
+from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.listing import serving_priority
 from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS, apply_funding
@@ -23,9 +24,13 @@ log = structlog.get_logger(__name__)
 
 class _Reading(NamedTuple):
     at: float
-    balance_wei: int | None
+    funds: PayerAccount | int | None
     """None if the read failed."""
     funding: Funding | None
+
+
+def _funds_of(overview: ScheduleOverview) -> PayerAccount | int:
+    return overview.sponsor or overview.balance_wei
 
 
 @dataclass(slots=True)
@@ -64,7 +69,7 @@ class Forecasts:
         outdated.sort(key=lambda overview: (not overview.is_creator_owned, self._reading(overview).at))
         for overview in outdated[:MAX_READS_PER_REFRESH]:
             try:
-                reading = _Reading(now, overview.balance_wei, await self.schedules.read_funding(overview))
+                reading = _Reading(now, _funds_of(overview), await self.schedules.read_funding(overview))
             except FORECAST_ERRORS as error:
                 log.info(
                     "a schedule's fees could not be read",
@@ -81,7 +86,9 @@ class Forecasts:
     def _is_outdated(self, overview: ScheduleOverview, now: float) -> bool:
         assert overview.usage is not None
         reading = self._reading(overview)
-        if reading.balance_wei != overview.balance_wei:
+        if reading.funds != _funds_of(overview):
             return now >= reading.at + MIN_AGE_S
-        is_low = overview.is_creator_owned and is_deposit_low(overview, overview.usage.now)
+        is_low = overview.is_creator_owned and (
+            overview.obstacle or is_deposit_low(overview, overview.usage.now)
+        )
         return now >= reading.at + (LOW_DEPOSIT_AGE_S if is_low else MAX_AGE_S)

@@ -13,6 +13,7 @@ import structlog
 
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
+from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS
 from hourglass.extensions.schedules.contracts.renewals import RENEWAL_GAS, RenewalAccounts
 from hourglass.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX_READS_PER_REFRESH, MIN_AGE_S
@@ -105,6 +106,12 @@ class RenewalFunds:
             fees.base_fee_wei + fees.priority_fee_wei, account.limits.max_gas_price_wei
         )
         needed_wei = sum(quote.fee_wei + gas_wei for quote in quotes) * len(streams) // len(quotes)
-        if account.balance_wei + quotes[0].credit_wei >= needed_wei:
+        funds_wei = account.balance_wei + quotes[0].credit_wei
+        if (sponsor := quotes[0].sponsor) is not None:
+            price = fees.base_fee_wei + refunded_tip(fees.base_fee_wei)
+            needed_wei = sum(quote.needed_wei(price) for quote in quotes) * len(streams) // len(quotes)
+            # A renewal runs beside its original, so the budget must cover a day of both.
+            funds_wei = sponsor.balance if sponsor.budget >= 2 * sponsor.running else 0
+        if funds_wei >= needed_wei:
             return None
         return LowAccount(account.address, creator, (await self.chain.head()).timestamp)

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import structlog
 
 from aggregator.extension import TrustCheck
-from aggregator.leader_rotation import RetryPolicy, RetryState
+from aggregator.leader_rotation import TOP_UP_POLL_S, RetryPolicy, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
 from aggregator.stream_tables import CHECK_INTERVAL_S, StreamTables
@@ -360,6 +360,8 @@ class RenewalWork(Work[DueRenewal]):
             if ready.detail != item.progress.error:
                 self.log_event(item, "a stream cannot be renewed", ready.reason, ready.detail, is_bad=True)
             item.progress.record_rejection(self.now, ready.detail)
+            if ready.reason is Reason.BALANCE_SPENT:
+                item.progress.next_try = min(item.progress.next_try, self.now + TOP_UP_POLL_S)
             return
         if self.stopping.is_set():
             return

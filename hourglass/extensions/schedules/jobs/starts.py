@@ -32,6 +32,7 @@ from hourglass.extensions.schedules.contracts.errors import (
     name_obstacle,
 )
 from hourglass.extensions.schedules.contracts.listing import serving_priority
+from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
     Occurrence,
@@ -234,7 +235,7 @@ class StartWork(Work[DueStart]):
             has_started = overview.next_at != before.next_at
             if has_started:
                 del self._obstacles[schedule]
-            if has_started or overview.balance_wei > before.balance_wei or overview.limits != before.limits:
+            if has_started or _has_more_funds(overview, before) or overview.limits != before.limits:
                 self._unpaid_backoff.clear(schedule)
                 for start in self.starts.by_schedule.get(schedule, {}).values():
                     if not start.is_started:
@@ -265,7 +266,7 @@ class StartWork(Work[DueStart]):
             watched = [
                 overview
                 for overview in sorted(active, key=serving_priority)[:MAX_WATCHED]
-                if overview.balance_wei
+                if overview.funds_wei or overview.sponsor is not None
             ]
             self._events.watch(watched)
             owing = [
@@ -482,7 +483,7 @@ class StartWork(Work[DueStart]):
             return
         self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
         self._obstacles[occurrence.schedule] = refusal
-        if refusal.reason is Reason.SCHEDULE_UNPAID:
+        if refusal.reason in (Reason.SCHEDULE_UNPAID, Reason.BALANCE_SPENT):
             self._unpaid_backoff.record_failure(occurrence.schedule, self.now)
         start.progress.record_rejection(self.now, refusal.detail)
         if refusal.detail != before:
@@ -547,7 +548,9 @@ class StartWork(Work[DueStart]):
     @property
     def overview(self) -> tuple[ScheduleOverview, ...]:
         """The last known state of all served schedules."""
-        return tuple(map(self._forecasts.apply, (*self.timed.values(), *self.for_events.values())))
+        return tuple(
+            share_balances(map(self._forecasts.apply, (*self.timed.values(), *self.for_events.values())))
+        )
 
     def _unpaid_error(self, schedule: Address) -> str:
         """Return the error for a schedule that is blocked by unpaid starts, or an empty string if it is not blocked."""
@@ -569,6 +572,19 @@ class StartWork(Work[DueStart]):
         if (skip := self._current_skip(schedule)) is not None:
             return MissedOccurrence(skip.outcome)
         return await self._missed.latest(schedule, self.head, self.turns.pace.block_s)
+
+
+def _has_more_funds(overview: ScheduleOverview, before: ScheduleOverview) -> bool:
+    """Return True after a top-up, a raised or renewed budget, a released lock or a change of who pays."""
+    account, earlier = overview.sponsor, before.sponsor
+    if account is None or earlier is None:
+        return account != earlier or overview.balance_wei > before.balance_wei
+    return (
+        account.balance > earlier.balance
+        or account.budget > earlier.budget
+        or account.spent_today < earlier.spent_today
+        or account.running < earlier.running
+    )
 
 
 def _may_start(overview: ScheduleOverview) -> bool:

@@ -5,6 +5,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.chain.fees.terms import Terms
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
@@ -46,6 +48,24 @@ async def test_a_missing_paused_or_deleted_account_is_not_low(account: RenewalAc
     funds = funds_of(account)
     await funds.refresh(0)
     assert not funds.low_accounts()
+
+
+@pytest.mark.parametrize(
+    ("sponsor", "is_low"),
+    [
+        (PayerAccount(10**18, 10**18, 0, 10**15), False),
+        (PayerAccount(10**12, 10**18, 0, 10**15), True),
+        (PayerAccount(10**18, 10**15, 0, 10**15), True),
+    ],
+)
+async def test_a_sponsored_account_needs_its_owners_balance_and_budget(
+    sponsor: PayerAccount, is_low: bool
+) -> None:
+    funds = funds_of(EMPTY)
+    funding = Funding(Mock(phases=[Mock()]), FEE, terms=Terms(max_gas_price_wei=10**11), sponsor=sponsor)
+    funds.renewals.quote_funding.return_value = funding
+    await funds.refresh(0)
+    assert bool(funds.low_accounts()) is is_low
 
 
 async def test_a_low_account_stays_low_after_a_failed_read_until_a_top_up() -> None:

@@ -13,6 +13,7 @@ from waiting import on_virtual_time
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.port import NO_TRANSACTION, Block
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
@@ -207,6 +208,26 @@ def test_what_cannot_be_started_is_tried_again_ever_later_and_seen() -> None:
     assert len(contract.calls) == 3, "at once, after 5 s, and 10 s later"
     (shown,) = contract.shown
     assert (shown.stands.workflow, shown.error) == ("service", "DepositTooSmall(5, 0)")
+
+
+@pytest.mark.parametrize("change", [{"balance": 9}, {"budget": 9}, {"spent_today": 0}, {"running": 0}])
+@pytest.mark.parametrize("is_for_events", [False, True])
+@on_virtual_time
+async def test_a_sponsored_schedule_resumes_without_backoff(
+    change: dict[str, int], is_for_events: bool
+) -> None:
+    account = PayerAccount(5, 5, 5, 5)
+    blocked = replace(for_events(SCHEDULE) if is_for_events else timed(), balance_wei=0, sponsor=account)
+    rejection = StartRejection(Reason.BALANCE_SPENT, "BudgetSpent(1, 0)")
+    contract = Contract([blocked], {SCHEDULE: events(SCHEDULE, 1)}, {SCHEDULE: rejection})
+    async with asyncio.TaskGroup() as group:
+        working = group.create_task(aggregator(contract, ME, turn_s=0.0).run(group))
+        await asyncio.sleep(1_000)
+        assert len(contract.calls) < 12
+        contract.refusals, contract.schedules = {}, [replace(blocked, sponsor=replace(account, **change))]
+        await asyncio.sleep(31 if is_for_events else 2)
+        working.cancel()
+    assert len(contract.started) == 1
 
 
 @on_virtual_time

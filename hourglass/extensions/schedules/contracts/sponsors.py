@@ -1,0 +1,127 @@
+"""Finds the schedules and renewal accounts that spend their owners' balances in an `AtCostVault`."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
+from hourglass.chain.fees.at_cost import CONTRACT, AtCostVault, PayerAccount
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.loop_time import loop_time
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.extensions.schedules.contracts.listing import NEGATIVE_CACHE_SIZE, PAGE_SIZE
+from hourglass.extensions.schedules.contracts.overviews import apply_sponsor
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address
+
+MAX_READS_PER_PAGE = 20
+"""The sponsorships, and the balances, that one poll reads for a page of schedules. Anyone can create schedules."""
+SPONSORSHIP_TTL_S = 600.0
+"""Seconds until the sponsorship of a schedule that has funds is read again."""
+CLONE_PREFIX_BYTES = 10
+"""The length of the code before the implementation's address in a minimal proxy (EIP-1167)."""
+NEVER = float("-inf")
+
+
+@dataclass(slots=True)
+class Sponsors:
+    """Reads sponsorships and balances from the state machine's current vault. Every method may raise ChainError."""
+
+    chain: EvmChain
+    _address: Address | None = None
+    _vault: AtCostVault | None = None
+    _sponsored: BoundedCache[Address, tuple[float, bool]] = field(
+        default_factory=partial(BoundedCache, NEGATIVE_CACHE_SIZE)
+    )
+    """The time and result of each schedule's last read."""
+    _accounts: BoundedCache[Address, tuple[float, PayerAccount]] = field(
+        default_factory=partial(BoundedCache, NEGATIVE_CACHE_SIZE)
+    )
+    _can_be_sponsored: BoundedCache[Address, bool] = field(
+        default_factory=partial(BoundedCache, NEGATIVE_CACHE_SIZE)
+    )
+
+    async def vault(self) -> AtCostVault | None:
+        """Return the current vault if it charges gas at cost."""
+        found = await FeeVault.find(self.chain)
+        return None if found is None else await self.as_at_cost(found.address)
+
+    async def as_at_cost(self, address: Address) -> AtCostVault | None:
+        """Return the current vault, whose address is given, if it charges gas at cost."""
+        if address != self._address:
+            self._vault, self._address = await AtCostVault.at(self.chain, address), address
+            self._sponsored.clear()
+            self._accounts.clear()
+        return self._vault
+
+    async def read(self, account: Address, owner: Address) -> PayerAccount | None:
+        """Return the owner's balance and budget if they pay for this schedule or renewal account."""
+        vault = await self.vault()
+        if vault is None or not await self._read_sponsorship(vault, account, owner):
+            return None
+        return await vault.account(owner)
+
+    def expire(self, account: Address) -> None:
+        """Make the next poll read a sponsorship again, because a rejected start suggests that it has changed."""
+        if account in self._sponsored:
+            self._sponsored[account] = NEVER, self.is_known_sponsored(account)
+
+    def is_known_sponsored(self, account: Address) -> bool:
+        """Return True if the account was sponsored at its last read."""
+        return self._sponsored.get(account, (NEVER, False))[1]
+
+    async def apply(
+        self, overviews: Sequence[ScheduleOverview], max_reads: int = PAGE_SIZE, is_fresh: bool = False
+    ) -> tuple[ScheduleOverview, ...]:
+        """Add their owners' accounts to a page of schedules. Beyond `max_reads`, the latest readings are reused."""
+        if not overviews or (vault := await self.vault()) is None:
+            return tuple(overviews)
+        outdated = [overview for overview in overviews if is_fresh or self._is_outdated(overview)]
+        outdated.sort(
+            key=lambda overview: (self._read_at(overview.schedule), overview.owner != overview.creator)
+        )
+        await gather_or_cancel(
+            self._read_sponsorship(vault, overview.schedule, overview.owner)
+            for overview in outdated[:max_reads]
+        )
+        owners = {
+            overview.schedule: overview.owner
+            for overview in overviews
+            if self.is_known_sponsored(overview.schedule)
+        }
+        due = sorted(dict.fromkeys(owners.values()), key=lambda owner: self._accounts.get(owner, (NEVER,))[0])
+        await gather_or_cancel(self._read_account(vault, owner) for owner in due[:max_reads])
+        return tuple(
+            apply_sponsor(overview, known[1])
+            if overview.schedule in owners and (known := self._accounts.get(overview.owner))
+            else overview
+            for overview in overviews
+        )
+
+    def _read_at(self, schedule: Address) -> float:
+        return self._sponsored.get(schedule, (NEVER, False))[0]
+
+    def _is_outdated(self, overview: ScheduleOverview) -> bool:
+        has_funds = self.is_known_sponsored(overview.schedule) or (overview.balance_wei and overview.can_pay)
+        return not has_funds or loop_time() >= self._read_at(overview.schedule) + SPONSORSHIP_TTL_S
+
+    async def _read_account(self, vault: AtCostVault, owner: Address) -> None:
+        self._accounts[owner] = loop_time(), await vault.account(owner)
+
+    async def _read_sponsorship(self, vault: AtCostVault, account: Address, owner: Address) -> bool:
+        is_sponsored = await vault.sponsors(owner, account) and await self._supports_sponsors(account)
+        self._sponsored[account] = loop_time(), is_sponsored
+        return is_sponsored
+
+    async def _supports_sponsors(self, account: Address) -> bool:
+        """Return False for the builds up to release 0.7.0, which spend their deposit even if they are sponsored."""
+        if (is_supported := self._can_be_sponsored.get(account)) is None:
+            implementation = (await self.chain.code(account))[CLONE_PREFIX_BYTES:][:ADDRESS_BYTES]
+            if len(implementation) < ADDRESS_BYTES:
+                return False
+            selector = load_contract(CONTRACT).encode_call("chargeTo", ZERO_ADDRESS)[:SELECTOR_BYTES]
+            is_supported = selector in await self.chain.code(Address(implementation))
+            self._can_be_sponsored[account] = is_supported
+        return is_supported

@@ -1,0 +1,142 @@
+"""Schedules under an at-cost vault, as aggregators and the commands see them."""
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+
+import pytest
+from paying_at_cost import ETHER, GWEI, AtCost
+from released_schedules import deployed_beside
+from shared_chain import SharedChain, evm
+
+from hourglass.chain.builds import Build
+from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import (
+    Occurrence,
+    SpendingLimits,
+    StartOccurrence,
+    StartRejection,
+)
+from hourglass.extensions.schedules.contracts.status import ScheduleStatus
+from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
+from hourglass.reasons import Reason
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, open_anvil_chain
+from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import DAY_S, build_schedule
+
+HOUR_S = 3_600
+LIMITS = SpendingLimits(2**96 - 1, 500 * GWEI)
+
+
+@dataclass(slots=True)
+class Scene:
+    anvil: DevelopmentChain
+    fees: AtCost
+    schedules: EvmSchedules
+
+    async def create(self, deposit_wei: int = 0, payload: bytes = b"") -> Address:
+        world = self.fees.world
+        terms, now = build_schedule("1h", payload=payload), (await world.chain.head()).timestamp
+        call = self.schedules.build_create_timed_schedule_call(
+            world.admin.address, ONE_PHASE.name, terms, LIMITS, now, deposit_wei
+        )
+        schedule = await self.schedules.created_schedule_address((await world.send(call)).tx_hash)
+        await self.fees.sponsor(schedule)
+        return schedule
+
+    async def prepare(self, schedule: Address) -> StartOccurrence | StartRejection:
+        await self.fees.set_base_fee(GWEI)
+        await self.schedules.list_served_schedules(for_events=False)
+        due_at = await self.schedules.due_timestamp(schedule)
+        assert due_at is not None
+        return await self.schedules.prepare_start(Occurrence(schedule, due_at), THIRD_PARTY.address)
+
+    async def run_once(self, schedule: Address) -> None:
+        world = self.fees.world
+        await world.advance(HOUR_S)
+        ready = await self.prepare(schedule)
+        assert isinstance(ready, StartOccurrence)
+        await self.fees.set_base_fee(GWEI * 8 // 7)
+        execution = (await world.send(ready, THIRD_PARTY)).events[0].event.execution_id
+        await self.fees.set_base_fee(GWEI * 8 // 7)
+        await world.send(await world.build_result_submission(execution, FIRST, b"done"), THIRD_PARTY)
+        await self.fees.set_base_fee(GWEI)
+
+    async def status(self, schedule: Address) -> ScheduleStatus:
+        await self.fees.set_base_fee(GWEI)
+        return (await diagnose_schedule(self.schedules, schedule)).standing
+
+
+@pytest.fixture
+async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
+    async with shared_chain.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
+        await world.register_workflow(ONE_PHASE)
+        yield Scene(anvil, await AtCost.install(world), EvmSchedules(evm(world), deployed.schedules))
+
+
+async def test_a_sponsored_schedule_is_judged_by_its_owners_balance_and_budget(
+    scene: Scene, capsys: pytest.CaptureFixture[str]
+) -> None:
+    await scene.fees.fund(10 * ETHER)
+    schedule = await scene.create()
+    assert (await scene.status(schedule)).cause is None
+    (overview,) = await scene.schedules.refine_forecasts(await scene.schedules.list_timed_overviews())
+    row = schedule_row(overview)
+    assert (row["state"], row["deposit"], row["paid from"]) == ("running", "10 ETH", "owner's balance")
+    warn_about_low_deposits([overview], (await scene.schedules.chain.head()).timestamp)
+    assert capsys.readouterr() == ("", "")
+
+    await scene.fees.withdraw()
+    await scene.fees.fund(ETHER // 20)
+    low = await scene.status(schedule)
+    assert (low.cause, "fees deposit ETHER" in low.advice) == (Reason.SCHEDULE_RUNS_DRY, True)
+
+    await scene.fees.fund(10 * ETHER, budget_wei=ETHER // 1_000)
+    capped = await scene.status(schedule)
+    assert (capped.cause, "--per-day" in capped.advice) == (Reason.BALANCE_SPENT, True), (
+        "before a start is due"
+    )
+    await scene.fees.world.advance(HOUR_S)
+    rejection = await scene.prepare(schedule)
+    assert isinstance(rejection, StartRejection)
+    assert rejection.reason is Reason.BALANCE_SPENT
+    await scene.fees.fund(0)
+    assert isinstance(await scene.prepare(schedule), StartOccurrence)
+
+
+async def test_no_start_is_sent_that_the_next_blocks_base_fee_could_revert(scene: Scene) -> None:
+    schedule = await scene.create()
+    await scene.fees.fund(1_750_000 * 22 * GWEI // 10 + 2 * 10**13)  # Enough up to a base fee of 1.05 gwei.
+    await scene.fees.world.advance(HOUR_S)
+    rejection = await scene.prepare(schedule)
+    assert isinstance(rejection, StartRejection)
+    assert rejection.detail.startswith("BalanceTooLow")
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+async def test_the_forecast_follows_what_executions_really_cost(scene: Scene, is_released: bool) -> None:
+    chain = scene.schedules.chain
+    if is_released:
+        factory = await deployed_beside(scene.anvil, chain.state_machine, Build("Schedules", "2766dd98"))
+        scene.schedules = EvmSchedules(chain, factory)
+    await scene.fees.fund(10 * ETHER)
+    schedule = await scene.create(10 * ETHER if is_released else 0)
+    await scene.run_once(schedule)
+    before = await scene.schedules.get_overview(schedule)
+    await scene.run_once(schedule)
+    after = await scene.schedules.get_overview(schedule)
+    assert (after.sponsor is None) == is_released, "a released schedule ignores its sponsorship"
+    cost_wei = before.funds_wei + before.credit_wei - after.funds_wei - after.credit_wei
+    true_s, now = after.funds_wei * DAY_S / (24 * cost_wei), (await chain.head()).timestamp
+    assert after.lasts_until is not None
+    assert 0.5 * true_s < after.lasts_until - now < true_s
+
+
+async def test_schedules_that_share_a_balance_shorten_each_others_forecast(scene: Scene) -> None:
+    await scene.fees.fund(10 * ETHER)
+    first, _ = await scene.create(), await scene.create(payload=b"other")
+    alone, now = await scene.schedules.get_overview(first), (await scene.schedules.chain.head()).timestamp
+    shared, _ = await scene.schedules.refine_forecasts(await scene.schedules.list_timed_overviews())
+    assert alone.lasts_until is not None
+    assert shared.lasts_until == pytest.approx(now + (alone.lasts_until - now) / 2, abs=HOUR_S)
