@@ -79,7 +79,9 @@ class AggregatorConfig(StrictModel):
     chains: tuple[OtherChainConfig, ...] = ()
     """Destination chains to which the aggregator relays cross-chain reports."""
     deliver_unpaid: bool = True
-    """If true, deliver results to consumer contracts even if nobody reimburses the gas."""
+    """If true, deliver results to consumer contracts even if nobody reimburses the gas. If you do not set it, that
+    does not apply under a fee vault that charges gas at cost, except to older workflows in the vault's first 14 days.
+    """
     feeds_of: tuple[ChecksummedAddress, ...] = ()
     """The workflow creators for whom this aggregator writes stream values to feed contracts (`deliver_to`) at its
     own expense. Feeds that a creator's gas deposit covers are updated without an entry here.
@@ -103,6 +105,11 @@ class AggregatorConfig(StrictModel):
     conflicting results in different rounds. This applies only to operators that have accepted the contract's rule
     on-chain.
     """
+
+    @property
+    def only_paid_deliveries(self) -> bool | None:
+        """True if unpaid deliveries are skipped, or None if that depends on the fee vault."""
+        return not self.deliver_unpaid if "deliver_unpaid" in self.model_fields_set else None
 
     @model_validator(mode="after")
     def _validate_destination_chains(self) -> "AggregatorConfig":

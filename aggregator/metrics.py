@@ -91,13 +91,18 @@ SPENT = define_metric("spent_ether_total", COUNTER, "Ether spent on gas for mine
 CREDITED = define_metric(
     "credited_ether_total",
     COUNTER,
-    "Withdrawable gas reimbursements credited by the fee vault, in ether.",
+    "Gas reimbursements that the fee vault has sent or credited, in ether.",
 )
 UNSPONSORED_SPEND = define_metric(
     "strangers_ether",
     GAUGE,
     "Ether spent on gas for unsponsored executions in the last 24 hours, net of reimbursements. 0 if no limit is "
     "set.",
+)
+UNCOVERED = define_metric(
+    "results_uncovered",
+    GAUGE,
+    "Number of results and timeouts that are held back, because the fee vault would not reimburse their gas.",
 )
 BALANCE = define_metric("balance_ether", GAUGE, "Balance of the aggregator's account, in ether.")
 PARTICIPATION = define_metric(
@@ -184,7 +189,7 @@ METRICS = (
     *COMMON.all_metrics,
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
     *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED_BLOCK, EVIDENCE, EVIDENCE_AT),
-    *(TRANSACTIONS, GAS, SPENT, CREDITED, UNSPONSORED_SPEND, BALANCE),
+    *(TRANSACTIONS, GAS, SPENT, CREDITED, UNSPONSORED_SPEND, UNCOVERED, BALANCE),
     *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE, TABLE_DUE, TABLE_REJECTED),
     *(STREAMS, STREAM_PROBLEMS, ABSENT_OPERATORS, WORKFLOW_NAMES, OPERATOR_NAMES),
 )

@@ -26,6 +26,7 @@ from aggregator.console.routes import Console
 from aggregator.equivocations import EvidenceStore
 from aggregator.event_dispatcher import EventDispatcher
 from aggregator.extension import Extension, ExtensionFactory, Job, NodeCore
+from aggregator.gas_cover import GasCover
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
@@ -59,6 +60,7 @@ from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.endpoints.shared_reads import CachedRead
+from hourglass.chain.fees.covers import Covers
 from hourglass.chain.past_events import AllEvents, EventContract
 from hourglass.chain.port import Block, Chain
 from hourglass.chain.tables.acceptance import TableCheck
@@ -107,6 +109,8 @@ class Contracts:
     """For each chain, starting with the source chain, a function that reads the facts of an operator table."""
     tables: TableRoutes | None = None
     """Serves copies of operator tables. If None, the API has no such route."""
+    covers: Covers | None = None
+    """Reads what executions can pay for gas. If None, results are sent whatever the fee vault reimburses."""
 
 
 async def run(
@@ -195,7 +199,9 @@ def _build_node(
         EvidenceStore(config.evidence),
     )
     source = PhaseSource(chain, turns, initiators=contracts.initiators)
-    order = SendingOrder(metrics.instrument_send(sender.send), source.causes.classify_sponsor)
+    send = metrics.instrument_send(sender.send)
+    cover = None if contracts.covers is None else GasCover(contracts.covers, sender, send)
+    order = SendingOrder(send if cover is None else cover.send, source.causes.classify_sponsor)
     speculation = SpeculativeExecutor(source, order.send_urgent, forecast.emit)
     streams = Streams(chain, contracts.get_execution_number, StreamTables(contracts.table_checks))
     edges = SessionDependencies(
@@ -275,7 +281,7 @@ def _build_node(
         partial(_first_block, chain, mailbox),
         config.chain.poll_interval_s,
         config.chain.confirmations,
-        subscribers=jobs,
+        subscribers=jobs if cover is None else [cover, *jobs],
     )
     forecast.connect(phases.open_speculative_attempt)
     conflict_proven.connect(phases.add_conflict_to_status)
@@ -292,6 +298,7 @@ def _build_node(
         feed=feed,
         accusations=accusations,
         conflicts=conflicts,
+        cover=cover,
         jobs=jobs,
         extensions=extensions,
         stopping=stopping,
@@ -319,6 +326,7 @@ class AggregatorNode:
     """All background jobs: the built-in jobs, followed by the extensions' jobs."""
     extensions: Sequence[Extension]
     stopping: asyncio.Event
+    cover: GasCover | None = None
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     streams_port: int | None = field(default=None, init=False)

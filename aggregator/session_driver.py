@@ -92,6 +92,9 @@ beyond the quota are dropped and later requested again.
 RESPONSE_OVERHEAD_BYTES = 512
 """Estimated size of a response in bytes, excluding its value. The estimate covers the slot, hashes and signature."""
 
+NEAR_DEADLINE_S = 60
+"""Seconds before a deadline from which a result offers the market's tip. Replacing a stuck one takes about as long."""
+
 ALREADY_CLOSED_REASONS = FINAL_REASONS | {Reason.PHASE_NOT_OPEN}
 """Revert reasons which mean that the contract has already closed the attempt."""
 ROUTINE_TICK_REASONS = frozenset({Reason.DUPLICATE, Reason.LATE, Reason.STILL_WORKING})
@@ -466,6 +469,7 @@ class SessionDriver:
                 await self.edges.proofs.strip_stored_proofs(terms, certificate),
                 effect.is_contested,
                 gas_profile_key=_gas_estimate_key(terms, certificate),
+                is_deadline_near=_is_deadline_near(terms, self.session.chain_time),
             )
         with suppress(ChainError):  # `send` has already reported the failure to the session
             await self.send(call)
@@ -549,6 +553,11 @@ def _response_size(response: ResponseEvent) -> int:
                 + len(message.frames or "")
                 + sum(tick.size for tick in message.omitted or ())
             )
+
+
+def _is_deadline_near(terms: AttemptContext, now: ChainTime) -> bool:
+    # A short timeout alone must not make aggregators pay a tip that nobody reimburses.
+    return terms.started.deadline - now <= min(NEAR_DEADLINE_S, terms.phase.timeout_s / 2)
 
 
 def _gas_estimate_key(terms: AttemptContext, certificate: AnyCertificate) -> Hashable:

@@ -17,7 +17,14 @@ from aggregator.attempt.timings import Step
 from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.metrics import EVIDENCE, EVIDENCE_AT, FOLLOWED_BLOCK, OPERATOR_NAMES, operator_traffic_metrics
+from aggregator.metrics import (
+    EVIDENCE,
+    EVIDENCE_AT,
+    FOLLOWED_BLOCK,
+    OPERATOR_NAMES,
+    UNCOVERED,
+    operator_traffic_metrics,
+)
 from aggregator.participation import operator_table_metrics, participation_metrics
 from aggregator.phases_at_risk import open_phase_metrics
 from aggregator.responses import ResponseRouter
@@ -214,6 +221,7 @@ class NodeReport:
         yield EVIDENCE.with_value(len(node.accusations.found))
         yield EVIDENCE_AT.with_value(node.accusations.found_at)
         yield from balance.metric_families()
+        yield UNCOVERED.with_value(0 if node.cover is None else node.cover.count_held())
         for extension in node.extensions:
             yield from extension.metrics()
 

@@ -1043,7 +1043,7 @@ class Reason(Enum):
         "schedule_runs_dry", Fault.USER,
         "The schedule's deposit will run out in a few days.",
         "At the schedule's current rate of executions, the deposit will soon be used up.",
-        "The schedule's owner can add ether with `hourglass schedule deposit`.",
+        "Its owner can add ether with `hourglass fees deposit`, or `schedule deposit` if it has its own deposit.",
     )
     SCHEDULE_UNSERVED = (
         "schedule_unserved", Fault.AGGREGATOR,

@@ -243,6 +243,32 @@ groups:
           summary: "Updates of {{ $value }} stream feeds on chain {{ $labels.chain }} are failing."
           description: "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the aggregator's balance on that chain."
 
+      - alert: HourglassResultUncovered
+        expr: >-
+          hourglass_aggregator_results_uncovered > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds back {{ $value }} results or timeouts, because their gas is not covered."
+          description: "The log names each execution with the reason `balance_spent`. `hourglass why EXECUTION` says whether its payer must add funds, or gas costs more than the fee vault reimburses."
+
+      - alert: HourglassDeliveryUnpaid
+        expr: >-
+          hourglass_aggregator_deliveries_unpaid > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds back {{ $value }} deliveries, because nobody would reimburse their gas."
+          description: "The log names each execution with the reason `delivery_unpaid`. `hourglass why EXECUTION` says what the workflow's creator must add."
+
+      - alert: HourglassDeliverySubsidized
+        expr: >-
+          increase(hourglass_aggregator_deliveries_subsidized_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} pays for deliveries of a creator that has not moved to the new fee vault."
+          description: "These deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` names the creator, who must run `hourglass fees deposit` and `fees allow`."
+
       - alert: HourglassFeedUnpaid
         expr: >-
           hourglass_aggregator_feeds_unpaid > 0
@@ -338,7 +364,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The deposit of schedule {{ $labels.schedule }} runs out in {{ $value | humanizeDuration }}."
-          description: "Without a deposit, a schedule or renewal account cannot start executions. Its owner, {{ $labels.owner }}, can add ether with `hourglass schedule deposit`."
+          description: "Without funds, a schedule or renewal account cannot start executions. Its owner, {{ $labels.owner }}, can add ether with `hourglass fees deposit`, or with `hourglass schedule deposit` if it has its own deposit."
 
       - alert: HourglassClockWrong
         expr: >-

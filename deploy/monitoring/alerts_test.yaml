@@ -262,6 +262,54 @@ tests:
               description: "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the aggregator's balance on that chain."
       - {eval_time: 20m, alertname: HourglassFeedStands, exp_alerts: []}
 
+  - name: a result waits for its payer's top-up
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_results_uncovered{instance="a"}
+        values: "0x4 2x10 0x10"
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HourglassResultUncovered, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HourglassResultUncovered
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a holds back 2 results or timeouts, because their gas is not covered."
+              description: "The log names each execution with the reason `balance_spent`. `hourglass why EXECUTION` says whether its payer must add funds, or gas costs more than the fee vault reimburses."
+      - {eval_time: 25m, alertname: HourglassResultUncovered, exp_alerts: []}
+
+  - name: a delivery waits for its creator's top-up
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_deliveries_unpaid{instance="a"}
+        values: "0x4 2x10 0x10"
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HourglassDeliveryUnpaid, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HourglassDeliveryUnpaid
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a holds back 2 deliveries, because nobody would reimburse their gas."
+              description: "The log names each execution with the reason `delivery_unpaid`. `hourglass why EXECUTION` says what the workflow's creator must add."
+      - {eval_time: 25m, alertname: HourglassDeliveryUnpaid, exp_alerts: []}
+
+  - name: a creator's funds are still in the earlier vault
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_deliveries_subsidized_total{instance="a"}
+        values: "0x4 1x90"
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HourglassDeliverySubsidized, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HourglassDeliverySubsidized
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a pays for deliveries of a creator that has not moved to the new fee vault."
+              description: "These deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` names the creator, who must run `hourglass fees deposit` and `fees allow`."
+      - {eval_time: 80m, alertname: HourglassDeliverySubsidized, exp_alerts: []}
+
   - name: a gas deposit stops paying for a feed
     interval: 1m
     input_series:
@@ -418,7 +466,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, schedule: "0x01", owner: "0x02"}
             exp_annotations:
               summary: "The deposit of schedule 0x01 runs out in 2d 0h 0m 0s."
-              description: "Without a deposit, a schedule or renewal account cannot start executions. Its owner, 0x02, can add ether with `hourglass schedule deposit`."
+              description: "Without funds, a schedule or renewal account cannot start executions. Its owner, 0x02, can add ether with `hourglass fees deposit`, or with `hourglass schedule deposit` if it has its own deposit."
       - {eval_time: 25m, alertname: HourglassScheduleRunsDry, exp_alerts: []}
 
   - name: the bus's certificate expires in two weeks, until somebody renews it

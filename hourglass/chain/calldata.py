@@ -39,6 +39,8 @@ def encode_calldata(machine: Contract, call: Call) -> bytes:
             return load_contract("TaskMailbox").encode_call(
                 "submitResult", task_hash, certificate.encode(), result
             )
+        case CheckPhaseTimeout(execution_id, phase_index, vault) if vault is not None:
+            return load_contract("AtCostVault").encode_call("timeOut", execution_id, phase_index)
         case CheckPhaseTimeout(execution_id, phase_index):
             return machine.encode_call("checkPhaseTimeout", execution_id, phase_index)
         case Trigger(execution_id, phase_index, data):
@@ -93,5 +95,7 @@ def call_target(call: Call, state_machine: Address) -> Address:
             return to
         case SubmitTaskResult(mailbox=mailbox):
             return mailbox
+        case CheckPhaseTimeout(vault=vault) if vault is not None:
+            return vault
         case _:
             return state_machine

@@ -30,6 +30,12 @@ if TYPE_CHECKING:
     from hourglass.chain.transactions.plan import Transaction
 
 
+AT_COST_PERCENT = 70
+"""The least share of its cost that an at-cost vault sends back for a covered transaction. A delivery gets four fifths
+of its measured gas. The aggregators get the rest as a group, with the next payout.
+"""
+
+
 class BaseCall:
     """The properties of a call that decide how its transaction is sent. Subclasses override the defaults."""
 
@@ -61,6 +67,17 @@ class BaseCall:
         spending limit for executions that third parties start.
         """
         return False
+
+    @property
+    def is_paid_at_cost(self) -> bool:
+        """True if an at-cost fee vault is expected to reimburse the call."""
+        return False
+
+    @property
+    def is_tip_capped(self) -> bool:
+        """True if the first transaction offers at most the reimbursed tip. A replacement offers the market's."""
+        # In a spike, an urgent call starts at the fee cap, so no replacement could raise a tip that is too low.
+        return (self.is_reimbursable or self.is_paid_at_cost) and not self.is_urgent
 
     @property
     def overdraft_account(self) -> Address | None:
@@ -130,6 +147,14 @@ class SubmitPhaseResult(BaseCall):
     """A cache key for gas estimates. Results with the same key and the same length share one estimate. None disables
     the cache.
     """
+    is_paid_at_cost: bool = field(default=False, compare=False, repr=False)
+    is_deadline_near: bool = field(default=False, compare=False, repr=False)
+    """True if the phase would time out before a stuck transaction is replaced."""
+
+    @property
+    def is_tip_capped(self) -> bool:
+        """True if the first transaction offers at most the reimbursed tip."""
+        return self.is_paid_at_cost and not self.is_deadline_near
 
     @cached_property
     def calldata(self) -> bytes:
@@ -159,6 +184,13 @@ class CheckPhaseTimeout(BaseCall):
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
+    vault: Address | None = field(default=None, compare=False)
+    """The at-cost fee vault whose `timeOut` makes the call and reimburses it. None calls the state machine."""
+
+    @property
+    def is_paid_at_cost(self) -> bool:
+        """True if the call goes through a vault."""
+        return self.vault is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,6 +259,18 @@ class Batch(BaseCall):
     gas: int
     """The gas that the whole transaction needs, without a safety margin."""
 
+    @property
+    def is_paid_at_cost(self) -> bool:
+        """True if an at-cost fee vault is expected to reimburse every call."""
+        return all(call.is_paid_at_cost for call in self.calls)
+
+    @property
+    def is_tip_capped(self) -> bool:
+        """True if no call needs more than the reimbursed tip."""
+        return any(call.is_paid_at_cost for call in self.calls) and not any(
+            call.is_deadline_near for call in self.calls
+        )
+
 
 Call = (
     RegisterWorkflow
@@ -289,6 +333,11 @@ class Receipt:
     def net_cost_wei(self) -> int:
         """The sender's fees minus the fee vault's reimbursement, in wei. Never negative."""
         return max(0, self.cost_wei - self.credited_wei)
+
+    @property
+    def is_reimbursed_at_cost(self) -> bool:
+        """True if the sender got back what an at-cost fee vault pays at once for a covered transaction."""
+        return 100 * self.credited_wei >= AT_COST_PERCENT * self.cost_wei
 
 
 class SigningAccount(EcdsaSigner, Protocol):

@@ -52,6 +52,7 @@ ADVICE_AFTER_END = {
     Reason.TABLE_DISABLED: f"Wait for the next operator table, {RERUN_ADVICE}",
     Reason.PAUSED: f"Ask the contract's admin to unpause it, {RERUN_ADVICE}",
     Reason.FEE_TOO_LOW: f"Raise `chain.max_fee_gwei`, {RERUN_ADVICE}",
+    Reason.BALANCE_SPENT: f"Check the balance and budget with `hourglass fees show`, {RERUN_ADVICE}",
     Reason.SPEND_CAPPED: f"Raise the node's budget, {RERUN_ADVICE}",
 }
 """The advice to show once an attempt has ended, by reason. It replaces default advice that tells the user to wait."""

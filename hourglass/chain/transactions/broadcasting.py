@@ -69,8 +69,7 @@ class Broadcaster:
         self, call: Call, gas: int, quote: FeeQuote, cause: TransactionCause
     ) -> TrackedNonce:
         """Send a call with the next nonce. Raises ChainError if it exceeds a spending limit or is rejected."""
-        # In a spike, an urgent call starts at the fee cap, so no replacement could raise a tip that is too low.
-        if call.is_reimbursable and not call.is_urgent:
+        if call.is_tip_capped:
             quote = cap_tip_to_refund(quote)
         max_fee = self.spending.fee_cap_wei(call.is_urgent)
         for _ in range(MAX_SKIPPED_NONCES):

@@ -119,6 +119,10 @@ class TransactionSender:
         """The remaining 24-hour budget in wei, or None if there is no limit."""
         return self.spending.remaining_budget_wei(self.nonces.reserved_wei())
 
+    async def quote_fees(self) -> FeeQuote:
+        """Return the fees on which a transaction that is sent now would be based. Raises ChainError."""
+        return await self._fees.read()
+
     async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
         """Simulate a call, send it, and wait for its receipt.
 

@@ -217,7 +217,11 @@ class SpendingLimits:
     def record_cost(self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt) -> None:
         """Add a mined transaction's cost to the budgets and totals."""
         call = transaction.call
-        is_reimbursed = call is not None and call.is_reimbursed_in_full and receipt.succeeded
+        is_reimbursed = (
+            call is not None
+            and receipt.succeeded
+            and (call.is_reimbursed_in_full or (call.is_paid_at_cost and receipt.is_reimbursed_at_cost))
+        )
         lost_wei = 0 if tracked.cause is TransactionCause.CREATOR or is_reimbursed else receipt.net_cost_wei
         self.budget.spend(tracked.nonce, receipt.net_cost_wei, loop_time())
         self.third_party_budget.spend(tracked.nonce, lost_wei, loop_time())

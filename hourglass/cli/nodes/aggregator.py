@@ -17,6 +17,7 @@ from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.equivocation_judge import Judge
+from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.tasks.mailbox import open_mailbox
@@ -115,7 +116,7 @@ async def open_contracts(
 ) -> tuple[Contracts, list[ExtensionFactory]]:
     """Return an aggregator's contract clients and extensions. Raises ChainError."""
     mailbox = await open_mailbox(chain, config.chain)
-    deliveries = await open_deliveries(chain, config.chain, only_paid=not config.deliver_unpaid)
+    deliveries = await open_deliveries(chain, config.chain, only_paid=config.only_paid_deliveries)
     schedules = await open_schedules(chain, config.chain)
     initiators = EvmInitiators(chain, deliveries, schedules)
     reports = await open_reports(chain, config.chain)
@@ -126,6 +127,7 @@ async def open_contracts(
         initiators=initiators,
         committed_at=committed_at,
         tables=TableRoutes(chain),
+        covers=VaultCovers(chain),
         get_execution_number=None if deliveries is None else deliveries.get_execution_number,
         table_checks={chain.chain_id: partial(TableChecker().read, chain, guard=guard)}
         | {other.deliveries.chain_id: other.deliveries.read_table for other in other_chains},

@@ -25,6 +25,16 @@ GIVEN_UP = define_metric(
     COUNTER,
     "Deliveries abandoned because the consumer contract rejected the result.",
 )
+UNPAID = define_metric(
+    "deliveries_unpaid",
+    GAUGE,
+    "Number of results of creators' own executions that are held back, because nobody would reimburse their delivery.",
+)
+SUBSIDIZED = define_metric(
+    "deliveries_subsidized_total",
+    COUNTER,
+    "Unpaid deliveries made for creators that have not moved their funds to a new fee vault yet.",
+)
 REMOTE_DELIVERIES = define_metric(
     "remote_deliveries",
     GAUGE,
@@ -71,6 +81,8 @@ GAS_DEPOSIT_DAYS = define_metric(
 METRICS = (
     DELIVERIES,
     GIVEN_UP,
+    UNPAID,
+    SUBSIDIZED,
     REMOTE_DELIVERIES,
     REMOTE_WAIT,
     FEEDS,
@@ -91,6 +103,8 @@ def delivery_metric_families(work: DeliveryWork | None) -> Iterator[Family]:
         {(state,): counted[state] for state in (*(work_state.value for work_state in WorkState), "delivered")}
     )
     yield GIVEN_UP.with_value(0 if work is None else work.given_up)
+    yield UNPAID.with_value(0 if work is None else work.count_unpaid())
+    yield SUBSIDIZED.with_value(0 if work is None else work.subsidized)
 
 
 def remote_delivery_metric_families(works: Sequence[ReportWork]) -> Iterator[Family]:

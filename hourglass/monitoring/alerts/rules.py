@@ -332,6 +332,33 @@ RULES = (
         "aggregator's balance on that chain.",
     ),
     Rule(
+        "HourglassResultUncovered",
+        MetricSeries("hourglass_aggregator_results_uncovered") > 0,
+        MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} holds back {{ $value }} results or timeouts, because their gas is not covered.",
+        "The log names each execution with the reason `balance_spent`. `hourglass why EXECUTION` says whether its "
+        "payer must add funds, or gas costs more than the fee vault reimburses.",
+    ),
+    Rule(
+        "HourglassDeliveryUnpaid",
+        MetricSeries("hourglass_aggregator_deliveries_unpaid") > 0,
+        2 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} holds back {{ $value }} deliveries, because nobody would reimburse their gas.",
+        "The log names each execution with the reason `delivery_unpaid`. `hourglass why EXECUTION` says what the "
+        "workflow's creator must add.",
+    ),
+    Rule(
+        "HourglassDeliverySubsidized",
+        Increase(MetricSeries("hourglass_aggregator_deliveries_subsidized_total"), HOUR_S) > 0,
+        0,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} pays for deliveries of a creator that has not moved to the new fee vault.",
+        "These deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` names "
+        "the creator, who must run `hourglass fees deposit` and `fees allow`.",
+    ),
+    Rule(
         "HourglassFeedUnpaid",
         MetricSeries("hourglass_aggregator_feeds_unpaid") > 0,
         2 * MINUTE_S,
@@ -428,8 +455,8 @@ RULES = (
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The deposit of schedule {{ $labels.schedule }} runs out in {{ $value | humanizeDuration }}.",
-        "Without a deposit, a schedule or renewal account cannot start executions. Its owner, {{ $labels.owner }}, "
-        "can add ether with `hourglass schedule deposit`.",
+        "Without funds, a schedule or renewal account cannot start executions. Its owner, {{ $labels.owner }}, "
+        "can add ether with `hourglass fees deposit`, or with `hourglass schedule deposit` if it has its own deposit.",
     ),
     Rule(
         "HourglassClockWrong",

@@ -11,16 +11,14 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
-from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.results import read_phase_result
-from hourglass.common.amounts import format_gwei
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
 from hourglass.extensions.delivery.contracts.execution_numbers import (
     find_execution_number,
     read_execution_count,
 )
+from hourglass.extensions.delivery.contracts.payment import DeliveryPayments
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
     Delivered,
@@ -51,13 +49,19 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     """Implements the `port.Deliveries` protocol for a deployed contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "Deliveries"), init=False)
-    only_paid: bool = False
-    """If True, skip deliveries whose gas the workflow's creator does not reimburse."""
+    only_paid: bool | None = False
+    """If True, skip deliveries whose gas the workflow's creator does not reimburse. If None, skip them only where gas
+    is charged at cost.
+    """
     protects_cre_consumers: bool = True
     """True if the `Deliveries` contract protects Chainlink CRE consumers, which older releases do not.
 
     The contract then blocks outdated results, and results of executions that third parties started.
     """
+    _payments: DeliveryPayments = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._payments = DeliveryPayments(self.chain)
 
     def build_logged_event(
         self, log: decoding.Json, name: str, f: decoding.Json
@@ -161,7 +165,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     ) -> DeliverResult | DeliveryRefusal:
         """Simulate the delivery, and return the call to send or the reason why it would fail.
 
-        Raises `ChainError(DELIVERY_UNPAID)` if `only_paid` is set and the gas would not be reimbursed.
+        Raises `ChainError(DELIVERY_UNPAID)` if the gas would not be reimbursed, and `only_paid` requires that.
         """
         data = self.contract.encode_call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
@@ -170,14 +174,14 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         if isinstance(found, DeliveryRefusal):
             return await self._add_gas_limit_hint(found, arguments)
         delivery_call = DeliverResult(self.address, data, min_gas=found)
-        if (
-            not self.protects_cre_consumers
-            and (checked := await self._check_cre_initiator(arguments, delivery_call)) is not delivery_call
-        ):
-            return checked
-        if self.only_paid:
-            await self._require_payment(arguments, delivery_call, sender, after_pool)
-        return delivery_call
+        if not self.protects_cre_consumers:
+            checked = await self._check_cre_initiator(arguments, delivery_call)
+            if isinstance(checked, DeliveryRefusal):
+                return checked
+            delivery_call = checked
+        if self.only_paid is False:
+            return delivery_call
+        return await self._payments.check(delivery_call, arguments, sender, after_pool, bool(self.only_paid))
 
     async def _add_gas_limit_hint(
         self, refusal: DeliveryRefusal, arguments: DeliveryArguments
@@ -212,35 +216,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         error = f"the execution was started by a third party: {execution.initiator}"
         return DeliveryRefusal(RefusalOutcome.DECLINED, error, is_checked_on_chain=False)
 
-    async def _require_payment(
-        self, arguments: DeliveryArguments, call: DeliverResult, sender: Address, after_pool: bool
-    ) -> None:
-        """Check that the workflow's creator would reimburse all of the delivery's gas.
-
-        Raises `ChainError(DELIVERY_UNPAID)` otherwise.
-        """
-        phase, vault = await self.chain.phase(arguments.execution_id, arguments.phase_index), None
-        workflow = None if phase is None else await self.chain.workflow(phase.workflow_id)
-        if workflow is not None:
-            vault = await FeeVault.find(self.chain)
-        if workflow is None or vault is None:
-            raise ChainError(Reason.DELIVERY_UNPAID, "The state machine has no fee vault.")
-        allowance = await vault.allowance(workflow.creator, self.address)
-        available = 0 if allowance is None else allowance.available
-        quote, max_gas_price_wei = await self.chain.fees(), (await vault.fee_schedule()).max_gas_price_wei
-        price = quote.base_fee_wei + quote.priority_fee_wei
-        cost = price * await self.chain.estimate_gas(call, sender, after_pool)
-        if price > max_gas_price_wei or cost > available:
-            detail = (
-                f"The delivery costs {ETHER.format_amount(cost)}, but {workflow.creator} currently reimburses up to "
-                f"{ETHER.format_amount(available)}, at a gas price of at most "
-                f"{format_gwei(max_gas_price_wei)}."
-            )
-            raise ChainError(Reason.DELIVERY_UNPAID, detail)
-
 
 async def open_deliveries(
-    chain: EvmChain, config: ChainConfig, only_paid: bool = False
+    chain: EvmChain, config: ChainConfig, only_paid: bool | None = False
 ) -> EvmDeliveries | None:
     """Return a client for the contract at `chain.deliveries`, or None if that setting is absent.
 

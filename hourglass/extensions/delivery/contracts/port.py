@@ -82,6 +82,9 @@ class DeliverResult(CallContract):
 
     If False, the sender of the delivery must check for both.
     """
+    is_paid_at_cost: bool = field(default=False, compare=False, kw_only=True)
+    subsidy: str = field(default="", compare=False, kw_only=True)
+    """Why the sender bears the gas, if it delivers only because the creator may not have moved to a new vault yet."""
 
 
 class RefusalOutcome(Enum):

@@ -5,7 +5,7 @@ Phases do not wait for deliveries, unless a phase has a delivery as its conditio
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
@@ -16,6 +16,7 @@ from aggregator.leader_rotation import (
     DELIVERY_RETRY_POLICY,
     MAX_UNSPONSORED_REVERTS,
     TERMINAL_STATES,
+    TOP_UP_POLL_S,
     RetryPolicy,
     WorkState,
     retry_forever,
@@ -82,6 +83,8 @@ class DeliveryWork(Work[PendingDelivery]):
     pending: PendingDeliveries = field(default_factory=PendingDeliveries)
     given_up: int = 0
     """The number of deliveries abandoned since the node started."""
+    subsidized: int = 0
+    """The number of unpaid deliveries made for creators that have not moved to the current fee vault."""
     _is_following: bool = False
     """True once the job has caught up with the head block."""
     _has_recent_history: bool = False
@@ -242,6 +245,8 @@ class DeliveryWork(Work[PendingDelivery]):
             simulated.set()
             if self._last_simulation.get(delivery.workflow_phase) is simulated:
                 del self._last_simulation[delivery.workflow_phase]
+        if delivery.is_unpaid:
+            self._resume_unpaid(delivery.workflow_phase)
         if not prepared.is_checked_on_chain:
             prepared = self._reject_if_stale(delivery, prepared)
         if isinstance(prepared, DeliveryRefusal):
@@ -255,7 +260,44 @@ class DeliveryWork(Work[PendingDelivery]):
             await self._diagnose_revert(delivery, error)
             return
         self._mark_delivered(delivery)
+        self._record_subsidy(prepared)
         log.info("delivered", gas_used=receipt.gas_used, **self.log_fields(delivery))
+
+    def schedule_retry(self, delivery: PendingDelivery, error: ChainError) -> None:
+        """Schedule a retry. The oldest unpaid delivery of a creator's own executions polls for a top-up."""
+        super().schedule_retry(delivery, error)
+        if error.reason is not Reason.DELIVERY_UNPAID:
+            return
+        delivery.is_unpaid = True
+        own = (
+            unpaid for unpaid in self._iter_unpaid(delivery.workflow_phase) if not self.is_unsponsored(unpaid)
+        )
+        if next(own, None) is delivery:
+            delivery.progress.next_try = min(delivery.progress.next_try, self.now + TOP_UP_POLL_S)
+
+    def _iter_unpaid(self, workflow_phase: WorkflowPhase) -> Iterator[PendingDelivery]:
+        undelivered = self.pending.iter_undelivered()
+        return (
+            delivery
+            for delivery in undelivered
+            if delivery.is_unpaid and delivery.workflow_phase == workflow_phase
+        )
+
+    def _resume_unpaid(self, workflow_phase: WorkflowPhase) -> None:
+        for delivery in self._iter_unpaid(workflow_phase):
+            delivery.is_unpaid = False
+            if not delivery.progress.is_in_flight:
+                delivery.progress.next_try = self.now
+        self.wakeup.set()
+
+    def _record_subsidy(self, call: DeliverResult) -> None:
+        if not call.subsidy:
+            return
+        self.subsidized += 1
+        if self.repeated.count_if_due(Reason.DELIVERY_UNPAID):
+            log.warning(
+                "a delivery was not reimbursed", reason=Reason.DELIVERY_UNPAID.code, detail=call.subsidy
+            )
 
     async def _prepare_delivery(self, delivery: PendingDelivery) -> DeliverResult | DeliveryRefusal:
         if self.is_stream is not None and await self.is_stream(*delivery.workflow_phase):
@@ -281,6 +323,7 @@ class DeliveryWork(Work[PendingDelivery]):
                 prepared = await self.deliveries.prepare_delivery(arguments, self.turns.me, after_pool=True)
                 if isinstance(prepared, DeliverResult) and prepared.is_checked_on_chain:
                     await send(prepared)
+                    self._record_subsidy(prepared)
                     return
                 if isinstance(prepared, DeliveryRefusal) and prepared.reason in TRUST_REASONS:
                     return
@@ -375,6 +418,15 @@ class DeliveryWork(Work[PendingDelivery]):
         return {"execution": delivery.arguments.execution_id.hex(), "phase": delivery.arguments.phase_index}
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
+
+    def count_unpaid(self) -> int:
+        """Count the results of creators' own executions that wait for their creators to pay for the delivery."""
+        return sum(
+            delivery.is_unpaid
+            and not self.is_unsponsored(delivery)
+            and self.pending.get_consumer(*delivery.workflow_phase) is not None
+            for delivery in self.pending.iter_undelivered()
+        )
 
     def may_deliver(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution has a delivery on its way, or this node cannot tell yet."""

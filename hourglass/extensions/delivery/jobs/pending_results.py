@@ -108,6 +108,8 @@ class PendingDelivery:
     """The execution's workflow and the account that started the execution. None until an event reveals the account."""
     delivered: BlockNumber | None = None
     """The block of the `Delivered` event, or None while the delivery is pending."""
+    is_unpaid: bool = False
+    """True if the last try was held back, because the creator would not have reimbursed it."""
 
     @property
     def workflow_phase(self) -> WorkflowPhase:

@@ -6,16 +6,19 @@ from dataclasses import dataclass, replace
 import pytest
 from consumer_contracts import deploy, set_consumer
 from fee_vaults import MILLI_ETHER, PRICES, open_vault, raise_base_fee
+from paying_at_cost import ETHER, AtCost
 from shared_chain import SharedChain
 from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import Allowance, FeeVault
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.payment import GRACE_DAYS
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -120,3 +123,47 @@ async def test_whoever_delivers_only_what_is_paid_for_waits_until_it_is(scene: S
         assert unpaid.value.reason is Reason.DELIVERY_UNPAID
     await scene.provide(0, MILLI_ETHER * 10)
     assert isinstance(await choosy.prepare_delivery(arguments, THIRD_PARTY.address), DeliverResult)
+
+
+async def test_by_default_an_at_cost_vault_ends_unpaid_deliveries_after_a_grace_period(scene: Scene) -> None:
+    default, arguments = replace(scene.deliveries, only_paid=None), await scene.completed()
+
+    async def prepare(deliveries: EvmDeliveries = default) -> DeliverResult:
+        ready = await deliveries.prepare_delivery(arguments, THIRD_PARTY.address)
+        assert isinstance(ready, DeliverResult)
+        return ready
+
+    assert not (await prepare()).subsidy, "the earlier vault"
+    await scene.provide(ETHER, ETHER)
+    fees = await AtCost.install(scene.world)
+    assert str(scene.world.admin.address) in (await prepare()).subsidy, "the funds are in the earlier vault"
+    with pytest.raises(ChainError):
+        await prepare(replace(scene.deliveries, only_paid=True))
+
+    await scene.world.advance(GRACE_DAYS * 86_400 + 60)
+    with pytest.raises(ChainError) as unpaid:
+        await prepare()
+    assert unpaid.value.reason is Reason.DELIVERY_UNPAID
+    assert not (await prepare(scene.deliveries)).subsidy, "`deliver_unpaid: true`"
+
+    await fees.fund(ETHER)
+    await fees.sponsor(scene.deliveries.address)
+    spending = SpendingLimits(third_party_budget=Budget(ETHER))
+    sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S, spending=spending)
+    receipt = await sender.send(await prepare(), TransactionCause.PAYING_STRANGER)
+    assert receipt.is_reimbursed_at_cost
+    assert spending.third_party_wei == 0
+
+
+async def test_a_workflow_registered_under_an_at_cost_vault_gets_no_unpaid_deliveries(scene: Scene) -> None:
+    await (await AtCost.install(scene.world)).fund(ETHER)
+    workflow = await scene.world.register_workflow(ONE_PHASE)
+    consumer = await scene.deliveries.get_consumer(scene.workflow, FIRST)
+    assert consumer is not None
+    await set_consumer(
+        scene.chain, scene.deliveries.address, scene.world.admin, workflow, FIRST, consumer.account
+    )
+    arguments = await replace(scene, workflow=workflow).completed()
+    with pytest.raises(ChainError) as unpaid:
+        await replace(scene.deliveries, only_paid=None).prepare_delivery(arguments, THIRD_PARTY.address)
+    assert unpaid.value.reason is Reason.DELIVERY_UNPAID

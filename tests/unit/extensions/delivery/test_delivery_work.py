@@ -9,7 +9,13 @@ import pytest
 from structlog.testing import capture_logs
 
 from aggregator.event_dispatcher import EventDispatcher
-from aggregator.leader_rotation import MAX_UNSPONSORED_REVERTS, LeaderRotation, TimingConfig, WorkState
+from aggregator.leader_rotation import (
+    MAX_UNSPONSORED_REVERTS,
+    TOP_UP_POLL_S,
+    LeaderRotation,
+    TimingConfig,
+    WorkState,
+)
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.port import Block
@@ -219,6 +225,23 @@ def test_every_aggregator_hears_of_each_delivery_as_it_happens_and_not_of_those_
         await asyncio.sleep(30)
 
     assert sorted(play(story).told) == [(who, (1).to_bytes(32, "big")) for who in AGGREGATORS]
+
+
+def test_unpaid_deliveries_are_counted_and_resume_in_order_soon_after_a_top_up() -> None:
+    def unpaid(_: DeliveryArguments) -> None:
+        raise ChainError(Reason.DELIVERY_UNPAID)
+
+    async def story(chain: Chain) -> None:
+        chain.trouble = unpaid
+        for number in range(1, 4):
+            chain.complete(number)
+        await asyncio.sleep(1_000)
+        assert (chain.works[0].count_unpaid(), chain.sent) == (3, [])
+        chain.trouble = lambda _: None
+        await asyncio.sleep(TOP_UP_POLL_S + 2 * BLOCK_S)
+        assert (chain.works[0].count_unpaid(), chain.delivered()) == (0, [1, 2, 3])
+
+    play(story, AGGREGATORS[:1])
 
 
 def test_a_delivery_that_a_reorg_takes_back_is_made_again() -> None:

@@ -1,0 +1,84 @@
+"""Reads what executions can pay for gas in an `AtCostVault`, and judges whether that is enough for a transaction."""
+
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.at_cost import Cover
+from hourglass.chain.fees.terms import MARGIN_GAS, Terms
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault_reader import VaultReader
+from hourglass.chain.port import Chain
+from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
+from hourglass.common.amounts import format_gwei
+from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address, ExecutionId
+
+LOCKED_RESULT_GAS = 1_000_000
+"""`VaultStarts.RESULT_GAS`: the gas that a start from a balance locks for each phase."""
+TOLERATED_GAS = MARGIN_GAS // 2
+"""The unpaid gas that a sender accepts, because the margin of the results pays it."""
+
+
+class Covers(Protocol):
+    """The reads that precede a reimbursed transaction. Every method may raise ChainError."""
+
+    async def terms(self) -> Terms | None:
+        """Return the terms for new executions, or None unless the current vault charges gas at cost."""
+        ...
+
+    async def cover(self, execution: ExecutionId) -> tuple[Address, Cover] | None:
+        """Return the vault that pays for an execution's gas and how much, or None if no at-cost vault does."""
+        ...
+
+
+@dataclass(slots=True)
+class VaultCovers:
+    """Implements `Covers` for the vaults that were current at any call of `terms`."""
+
+    chain: Chain
+    _vaults: dict[Address, VaultReader | None] = field(default_factory=dict)
+    """The vaults in the order of their installation. None stands for a vault of an earlier kind."""
+
+    async def terms(self) -> Terms | None:
+        """Return the terms for new executions, or None unless the current vault charges gas at cost."""
+        call = load_contract("WorkflowStateMachine").encode_call("feeVault")
+        address = Address((await self.chain.call_latest(self.chain.state_machine, call))[-ADDRESS_BYTES:])
+        if address == ZERO_ADDRESS:
+            return None
+        if address not in self._vaults:
+            reader = VaultReader(self.chain, address)
+            self._vaults[address] = reader if await reader.is_at_cost() else None
+        vault = self._vaults[address]
+        return None if vault is None else Terms(*await vault.read_one("terms"))
+
+    async def cover(self, execution: ExecutionId) -> tuple[Address, Cover] | None:
+        """Return the vault that pays for an execution's gas and how much, or None if no at-cost vault does."""
+        for vault in filter(None, list(reversed(self._vaults.values()))):
+            cover = Cover(*await vault.read("coverOf", execution))
+            if cover.max_gas_price_wei:
+                return vault.address, cover
+        return None
+
+
+def least_lock_wei(terms: Terms, base_fee_wei: int) -> int:
+    """Return the least that a start at this base fee locks for each phase, whether a balance or its own ether pays."""
+    price = min(2 * base_fee_wei + LOWEST_REFUNDED_TIP_WEI, terms.max_gas_price_wei)
+    return min(terms.gas_deposit, LOCKED_RESULT_GAS * price)
+
+
+def describe_shortfall(cover: Cover, gas: int, gas_price_wei: int) -> str:
+    """Return why the cover is not enough for a transaction, or an empty string if it is."""
+    paid_price = min(gas_price_wei, cover.max_gas_price_wei)
+    least_wei = gas * gas_price_wei - min(TOLERATED_GAS, gas // 4) * paid_price
+    if gas * paid_price < least_wei:
+        return (
+            f"Gas costs {format_gwei(gas_price_wei)}, but the fee vault reimburses at most "
+            f"{format_gwei(cover.max_gas_price_wei)}. No top-up helps: the aggregator waits for cheaper gas."
+        )
+    if cover.amount < least_wei:
+        return (
+            f"The transaction costs about {ETHER.format_amount(gas * gas_price_wei)} at {format_gwei(gas_price_wei)}, "
+            f"but the execution's lock and its payer's balance and budget cover {ETHER.format_amount(cover.amount)}. "
+            "The aggregator waits for cheaper gas, or for a top-up if a balance pays for the execution."
+        )
+    return ""

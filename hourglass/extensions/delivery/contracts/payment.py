@@ -1,0 +1,116 @@
+"""Decides whether an aggregator makes a delivery, given what the workflow's creator reimburses."""
+
+import asyncio
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.port import Block
+from hourglass.chain.transactions.pricing import cap_tip_to_refund
+from hourglass.common.amounts import format_gwei
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address, WorkflowId
+from hourglass.workflow.schedules import DAY_S
+
+GRACE_DAYS = 14
+"""Days after a move to an at-cost vault in which older workflows get unpaid deliveries, while their creators move
+their funds.
+"""
+MAX_CACHED_WORKFLOWS = 1_000
+
+
+@dataclass(slots=True)
+class DeliveryPayments:
+    """Reads the state machine's current fee vault. Every method may raise ChainError."""
+
+    chain: EvmChain
+    _at_cost: dict[Address, AtCostVault | None] = field(default_factory=dict)
+    _installed_in: dict[Address, Block | None] = field(default_factory=dict)
+    """The block in which a vault became current, or None if that was before the grace period."""
+    _is_older: BoundedCache[tuple[Address, WorkflowId], bool] = field(
+        default_factory=partial(BoundedCache, MAX_CACHED_WORKFLOWS)
+    )
+
+    async def check(
+        self,
+        call: DeliverResult,
+        arguments: DeliveryArguments,
+        sender: Address,
+        after_pool: bool,
+        only_paid: bool,
+    ) -> DeliverResult:
+        """Return the call to send. Raises `ChainError(DELIVERY_UNPAID)` if the creator would not reimburse its gas.
+
+        Without `only_paid`, this applies only to a vault that charges gas at cost, because no fee there pays for it.
+        """
+        vault = await FeeVault.find(self.chain)
+        if vault is not None and vault.address not in self._at_cost:
+            self._at_cost[vault.address] = await AtCostVault.at(self.chain, vault.address)
+        at_cost = None if vault is None else self._at_cost[vault.address]
+        if at_cost is None and not only_paid:
+            return call
+        if vault is None or (workflow := await self._find_workflow(arguments)) is None:
+            raise ChainError(Reason.DELIVERY_UNPAID, "The state machine has no fee vault.")
+        allowance, quote, prices, gas = await asyncio.gather(
+            vault.allowance(workflow.creator, call.to),
+            self.chain.fees(),
+            vault.fee_schedule() if at_cost is None else at_cost.terms(),
+            self.chain.estimate_gas(call, sender, after_pool),
+        )
+        quote, available = cap_tip_to_refund(quote), 0 if allowance is None else allowance.available
+        price = quote.base_fee_wei + quote.priority_fee_wei
+        if price <= prices.max_gas_price_wei and price * gas <= available:
+            return replace(call, is_paid_at_cost=at_cost is not None)
+        if not only_paid and not prices.max_gas_price_wei:
+            return call  # The vault has no terms, so nobody could pay.
+        detail = (
+            f"The delivery costs {ETHER.format_amount(price * gas)}, but {workflow.creator} currently reimburses up to "
+            f"{ETHER.format_amount(available)}, at a gas price of at most {format_gwei(prices.max_gas_price_wei)}."
+        )
+        if not only_paid and await self._is_in_grace(vault.address, workflow.workflow_id):
+            return replace(call, subsidy=detail)
+        raise ChainError(Reason.DELIVERY_UNPAID, detail)
+
+    async def _find_workflow(self, arguments: DeliveryArguments) -> RegisteredWorkflow | None:
+        if arguments.workflow_id is not None:
+            return await self.chain.workflow(arguments.workflow_id)
+        phase = await self.chain.phase(arguments.execution_id, arguments.phase_index)
+        return None if phase is None else await self.chain.workflow(phase.workflow_id)
+
+    async def _is_in_grace(self, vault: Address, workflow: WorkflowId) -> bool:
+        """Return True if the vault was installed recently, and after the workflow was registered."""
+        head = await self.chain.head()
+        earliest = head.timestamp - GRACE_DAYS * DAY_S
+        if vault not in self._installed_in:
+            self._installed_in[vault] = await self._find_installation(head, earliest)
+        installed = self._installed_in[vault]
+        if installed is None or installed.timestamp < earliest:
+            return False
+        if (is_older := self._is_older.get((vault, workflow))) is None:
+            topics = self.chain.machine.event_topic("WorkflowRegistered"), workflow
+            read = partial(self.chain.logs_matching, self.chain.state_machine, topics)
+            ranges = read_in_ranges(read, installed.number, head.number, size=sparse_search_range_size())
+            is_older = self._is_older[vault, workflow] = not [logs async for _, logs in ranges if logs]
+        return is_older
+
+    async def _find_installation(self, head: Block, earliest: int) -> Block | None:
+        """Return the block of the latest change of vault, unless the search passes the time `earliest` first."""
+        chain = self.chain
+        read = partial(chain.logs_matching, chain.state_machine, (chain.machine.event_topic("FeeVaultSet"),))
+        async for first, logs in read_in_ranges(
+            read, await chain.start_block(), head.number, newest_first=True, size=sparse_search_range_size()
+        ):
+            block = await chain.block(logs[-1].block if logs else first)
+            if logs:
+                return block
+            if block is None or block.timestamp < earliest:
+                break
+        return None
