@@ -13,13 +13,15 @@ from hourglass.extensions.delivery.extension import DeliveryExtension, Destinati
 from hourglass.extensions.delivery.metrics import METRICS as DELIVERY_METRICS
 from hourglass.extensions.delivery.sponsorship import DeliveryPayers
 from hourglass.extensions.fees.earlier.meters import Meters
-from hourglass.extensions.fees.extension import StreamFeesExtension
+from hourglass.extensions.fees.extension import FeesExtension
+from hourglass.extensions.fees.metrics import METRICS as FEE_METRICS
+from hourglass.extensions.fees.record_store import RecordStore
 from hourglass.extensions.schedules.contracts.port import Schedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.extensions.schedules.extension import SchedulesExtension
 from hourglass.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
 
-METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *AUDIT_METRICS, *SCHEDULE_METRICS)
+METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *AUDIT_METRICS, *SCHEDULE_METRICS, *FEE_METRICS)
 """The definitions of all aggregator metrics, including the extensions'. The documentation is generated from this list.
 """
 
@@ -34,6 +36,7 @@ def aggregator_extensions(
     schedule_creations: EventContract | None = None,
     renewals: RenewalAccounts | None = None,
     meters: Meters | None = None,
+    fee_records: RecordStore | None = None,
 ) -> list[ExtensionFactory]:
     """Return the extensions for `aggregator.node.run`.
 
@@ -42,5 +45,5 @@ def aggregator_extensions(
     return [
         partial(DeliveryExtension, deliveries, reports, other_chains, payers),
         partial(SchedulesExtension, schedules, schedule_creations, renewals=renewals),
-        partial(StreamFeesExtension, meters),
+        partial(FeesExtension, meters, fee_records),
     ]

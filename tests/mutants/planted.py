@@ -26,7 +26,7 @@ EXIT_CODES = "hourglass/cli/common/exit_codes.py"
 RELEASE_POLICY = "agent/releases/policy.py"
 CONFINEMENT, GATEWAY = "agent/sandbox/confinement.py", "agent/egress/gateway.py"
 TRUST_POLICY = "hourglass/extensions/delivery/contracts/trust_policy.py"
-ATTENDANCE = "hourglass/extensions/fees/attendance.py"
+ATTENDANCE = "hourglass/extensions/fees/earlier/attendance.py"
 SEEDS = "tests/simulation/test_simulator.py::test_invariants_hold_under_every_fault"
 
 BYZANTINE = (
@@ -573,7 +573,7 @@ MUTANTS = (
     Mutant(
         "stream fees pay for a signature of another value",
         "an operator that disagrees counts as present",
-        ATTENDANCE,
+        "hourglass/extensions/fees/late_signatures.py",
         " and message.result == decision.result:",
         ":",
         test="tests/unit/extensions/fees/test_attendance.py::test_a_late_signature_counts_only_for_the_certified_value_and_in_time",

@@ -8,7 +8,9 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.vault_reader import VaultAccess
-from hourglass.workflow.identifiers import WORD_BYTES, Address, ReferenceTimestamp
+from hourglass.common.keccak import keccak
+from hourglass.workflow import abi
+from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp
 
 DAY_S, HOUR_S = 86_400, 3_600
 PAYOUT_DAYS, PUBLIC_DAYS = 7, 35
@@ -27,6 +29,23 @@ class PoolTable:
     reference_timestamp: ReferenceTimestamp
     curve: int
     """The contracts' `CurveType`."""
+
+    @classmethod
+    def of(cls, members: AnyTable) -> "PoolTable":
+        """Return the identity of an operator table."""
+        avs, number = members.operator_set
+        return cls(avs, number, members.reference_timestamp, int(members.curve))
+
+    @property
+    def key(self) -> bytes:
+        """The pool's ID in the vault's events."""
+        fields = self.avs, self.operator_set, self.reference_timestamp, self.curve
+        return keccak(abi.encode(("address", "uint32", "uint32", "uint8"), fields))
+
+    @property
+    def operator_set_id(self) -> OperatorSetId:
+        """The table's operator set."""
+        return OperatorSetId(self.avs, self.operator_set)
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +125,10 @@ class Pools:
         growing, set_aside, next_operator, paid = await self.vault.read("earningsOf", astuple(table))
         pending = Pool(*set_aside)
         return Earnings(Pool(*growing), pending if pending.since_day else None, next_operator, paid)
+
+    async def shared_earnings(self) -> int:
+        """Return the aggregators' earnings that belong to no table. The next payout of any pool includes them."""
+        return int((await self.vault.read("sharedFunds"))[0])
 
     async def current_absences(self, report: AbsenceReport) -> tuple[int, ...] | None:
         """Return each absence in basis points after all corrections, or None once the shares are forfeited."""

@@ -50,6 +50,10 @@ class Recounts:
         """Return the time from which the rest of an execution's lock can be refunded, or None if none is pending."""
         return int(await self.vault.read_one("refundDueAt", execution)) or None
 
+    async def locked(self, execution: ExecutionId) -> int:
+        """Return the wei that an execution still has locked."""
+        return int((await self.vault.read_one("escrowOf", execution))[-1])
+
     def build_timeout_call(self, execution: ExecutionId, phase: PhaseIndex) -> CallContract:
         """Build a call that times out a phase, and reimburses a listed aggregator."""
         return self.vault.build_call("timeOut", execution, phase)

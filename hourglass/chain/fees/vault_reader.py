@@ -1,5 +1,6 @@
 """Reads an `AtCostVault` through the `Chain` interface alone, so that one client serves real and in-memory chains."""
 
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol
@@ -7,6 +8,7 @@ from typing import Any, Protocol
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.fees.terms import Terms
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -34,6 +36,7 @@ class VaultEvent:
     """A decoded event. `fields` has the names of the contract."""
 
     block: BlockNumber
+    name: str
     fields: dict[str, Any]
 
 
@@ -79,11 +82,26 @@ class VaultReader:
         """Encode a call to one of the vault's functions."""
         return CallContract(self.address, self.contract.encode_call(function, *arguments))
 
-    async def events(
-        self, name: str, first: BlockNumber, last: BlockNumber, *indexed: bytes | None
-    ) -> list[VaultEvent]:
-        """Return the events with this name in an inclusive block range. `indexed` filters by the first fields."""
-        return await _read_events(self.chain, self.address, self.contract, name, first, last, indexed)
+    async def terms(self) -> Terms:
+        """Return the terms for executions that start now."""
+        return Terms(*await self.read_one("terms"))
+
+    async def events(self, name: str, first: BlockNumber, last: BlockNumber) -> list[VaultEvent]:
+        """Return the events of one rare kind in an inclusive block range."""
+        return await _read_events(self.chain, self.address, self.contract, name, first, last)
+
+    async def all_events(
+        self, names: Iterable[str], first: BlockNumber, last: BlockNumber
+    ) -> AsyncIterator[list[VaultEvent]]:
+        """Yield the events with these names in order, in batches of whole blocks. Each batch takes one request."""
+        wanted = {self.contract.event_topic(name) for name in names}
+        async for _, logs in read_in_ranges(partial(self.chain.logs_matching, self.address, ()), first, last):
+            yield [
+                VaultEvent(log.block, *decoded)
+                for log in logs
+                if log.topics and log.topics[0] in wanted
+                if (decoded := self.contract.event(list(log.topics), log.data))
+            ]
 
 
 async def find_installed_vaults(
@@ -91,7 +109,7 @@ async def find_installed_vaults(
 ) -> dict[Address, BlockNumber]:
     """Return the vaults of any kind that the state machine switched to in these blocks, each with its first block."""
     machine, found = load_contract("WorkflowStateMachine"), dict[Address, BlockNumber]()
-    for event in await _read_events(chain, chain.state_machine, machine, "FeeVaultSet", first, last, ()):
+    for event in await _read_events(chain, chain.state_machine, machine, "FeeVaultSet", first, last):
         if (address := event.fields["feeVault"]) != ZERO_ADDRESS:
             found.setdefault(address, event.block)
     return found
@@ -104,11 +122,10 @@ async def _read_events(
     name: str,
     first: BlockNumber,
     last: BlockNumber,
-    indexed: tuple[bytes | None, ...],
 ) -> list[VaultEvent]:
-    read = partial(chain.logs_matching, emitter, (contract.event_topic(name), *indexed))
+    read = partial(chain.logs_matching, emitter, (contract.event_topic(name),))
     return [
-        VaultEvent(log.block, decoded[1])
+        VaultEvent(log.block, *decoded)
         async for _, logs in read_in_ranges(read, first, last, size=sparse_search_range_size())
         for log in logs
         if (decoded := contract.event(list(log.topics), log.data))

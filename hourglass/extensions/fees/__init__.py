@@ -1,1 +1,1 @@
-"""Settles paid streams in periods, and refunds the unused part of their deposits."""
+"""The aggregator's jobs for fees: attendance, recounts, refunds and payouts."""

@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from hourglass.chain.port import PhaseView
-from hourglass.extensions.fees.attendance import LATE_S, Attendance
+from hourglass.extensions.fees.earlier.attendance import Attendance
 from hourglass.extensions.fees.earlier.meter import Progress, StreamId, StreamRate
+from hourglass.extensions.fees.late_signatures import LATE_S
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.streams import FINAL_MARGIN_S, StreamValue

@@ -6,7 +6,6 @@ due, the job does not read the chain for a paid stream.
 
 import asyncio
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 import structlog
@@ -17,18 +16,17 @@ from aggregator.leader_rotation import RetryState
 from aggregator.session_driver import SendCall, SessionDependencies
 from aggregator.ticking_streams import TickingStreams
 from aggregator.work.base import Work
-from hourglass.certificate.certification import BadSignatures, read_signature
-from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.watcher import HeadAdvanced
-from hourglass.errors import ChainError, PointError, RevertedError
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.fees.earlier.calls import CorrectPeriod, SettlePeriod
 from hourglass.extensions.fees.earlier.meter import Meter, Period, Progress, StreamRate
 from hourglass.extensions.fees.earlier.paid_stream import PaidStream
 from hourglass.extensions.fees.earlier.refunds import REREAD_BLOCKS, RETRY_POLICY, RefundWork
 from hourglass.extensions.fees.finality import last_final_block
+from hourglass.extensions.fees.signers import find_tick_signers
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.identifiers import BlockNumber
 from messages.types import Attestation
 
 MAX_POLL_INTERVAL_S = 10.0
@@ -150,26 +148,10 @@ class SettlementWork(Work[StreamAccount]):
         stream = item.stream
         while (decision := stream.attendance.pop_finished(self.now)) is not None:
             if not item.is_free:
-                late = await self._verified_late_signers(stream, decision)
-                stream.attendance.record(decision.slot.tick, (*decision.signers, *late))
+                signers = await find_tick_signers(self.edges, stream.terms, stream.attendance, decision)
+                stream.attendance.record(decision.slot.tick, signers)
             if stream.latest is None or decision.slot.tick > stream.latest.slot.tick:
                 stream.latest = decision
-
-    async def _verified_late_signers(self, stream: PaidStream, decision: Decision) -> set[Address]:
-        terms, valid = stream.terms, set[Address]()
-        for round_, encoded in stream.attendance.late_signatures(decision).items():
-            signatures = {}
-            for operator, data in encoded.items():
-                with suppress(PointError):
-                    signatures[operator] = read_signature(terms.table, data)
-            if not signatures:
-                continue
-            slot = decision.slot.observation_slot.in_round(round_)
-            signed = phase_message_hash(slot, terms.operator_set, terms.inputs_hash, decision.result)
-            outcome = await self.edges.checks.certify(terms.table, signed, signatures, self.edges.backend)
-            invalid = (outcome.operators or signatures) if isinstance(outcome, BadSignatures) else ()
-            valid |= signatures.keys() - set(invalid)
-        return valid
 
     # ── The meter ─────────────────────────────────────────────────────────────────────────────────────────
 

@@ -1,0 +1,1 @@
+"""Support for the vaults before `AtCostVault`: `FeeVault`, and `StreamFeeVault` with its `StreamMeter`."""
