@@ -1055,10 +1055,13 @@ class Reason(Enum):
         "delivery_unpaid", Fault.AUTHOR,
         "The delivery of this result is not funded.",
         (
-"The creator's deposit or daily allowance is too low, and this aggregator sends only deliveries that are "
-            "reimbursed."
+"The creator's balance, budget or daily allowance is too low, and this aggregator sends only deliveries "
+            "that are reimbursed."
 ),
-        "Add funds with `hourglass fees deposit` and `fees allow`, or set the aggregator's `deliver_unpaid: true`.",
+        (
+            "The creator can add ether or raise the budget with `hourglass fees deposit`, and runs `fees allow` if "
+            "`fees show` lists nothing for deliveries. The aggregator can set `deliver_unpaid: true`."
+        ),
     )
     FEED_UNPAID = (
         "feed_unpaid", Fault.AUTHOR,
@@ -1076,7 +1079,7 @@ class Reason(Enum):
         "balance_spent", Fault.AUTHOR,
         "The payer's balance or daily budget in the fee vault does not cover the transaction.",
         "The balance is too low, today's budget is spent, or gas costs more than the payer covers.",
-        "Check `hourglass fees show`. Add ether with `hourglass fees deposit`, or raise the budget with its `--per-day`.",
+        "Check `hourglass fees show`. Add ether with `hourglass fees deposit`, or raise the budget with `--per-day`.",
     )
     FEE_NOT_MET = (
         "fee_not_met", Fault.USER,

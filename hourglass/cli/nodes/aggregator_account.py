@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from hourglass.chain.calls import CallContract, SigningAccount
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.gas_limits import GAS_MARGIN_PERCENT
 from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
@@ -25,6 +26,10 @@ NEXT_STEP_AFTER_LISTING = (
     "Admit the new account to the bus with `hourglass bus init`. Set the new account's key and bus.nk in "
     "aggregator.yaml. Then stop the aggregator, and run this command again."
 )
+POOLED_PAY_NOTE = (
+    "It cannot be moved. Each payout goes to the listed aggregators that have recently sent a result, so finish the "
+    "move soon after a payout."
+)
 NEXT_STEP_AFTER_MOVE = "Start the aggregator with the new account."
 
 
@@ -45,6 +50,8 @@ async def change_account(
     shown: dict[str, Any] = {"former account": str(former.address), "new account": str(new)}
     if new not in listed:
         require_consent(f"List {new} as an aggregator?", yes)
+        if await AtCostVault.current(admin.chain) is not None:
+            shown["pooled pay"] = POOLED_PAY_NOTE
         missing = await _set_aggregators(admin, [*listed, new])
         show_record(output, shown | ({"next": NEXT_STEP_AFTER_LISTING} | missing))
         return
