@@ -28,4 +28,4 @@ def done(shell: Shell, line: str, address: str = "") -> str:
 
 def uncomment_funding(project_file: str) -> str:
     """Return a template's `hourglass.yaml` with the `funding` that it suggests."""
-    return re.sub(r"(?m)^# (?=funding:|  \w+: \{deposit)", "", project_file)
+    return re.sub(r"(?m)^# (?=funding:|  (?:deposit|per_day|gas): )", "", project_file)

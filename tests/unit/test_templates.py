@@ -4,11 +4,14 @@ import os
 import subprocess
 import sys
 import tomllib
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from guides import blocks, uncomment_funding
 
+from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES
+from hourglass.cli.workflow.funding_forecast import review_funding
 from hourglass.errors import ConfigError
 from hourglass.operations.feeds.unguarded import is_unguarded_consumer
 from hourglass.operations.project.artifacts import compiled_contract
@@ -16,6 +19,8 @@ from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import NAME_PLACEHOLDER, TEMPLATES, templates, write_project
+from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
+from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
@@ -134,7 +139,15 @@ def test_a_folder_in_use_and_names_that_nothing_can_have_are_refused(tmp_path: P
 @pytest.mark.parametrize("template", templates())
 def test_the_suggested_funding_is_valid_once_uncommented(template: str, tmp_path: Path) -> None:
     write_project(folder := tmp_path / "my-service", template)
-    assert load_project(folder).funding.schedules is None
+    assert load_project(folder).funding.deposit is None
     file = folder / "hourglass.yaml"
     file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
-    assert load_project(folder).funding.schedules is not None
+    funding, workflow = load_project(folder).funding, folder / "workflow.py"
+    assert None not in (funding.deposit, funding.per_day)
+    services = [Service.of(load_workflow(str(TEMPLATES / template / workflow.name)))]
+    for storage in (STANDARD_PRICES, AMSTERDAM):
+        found = forecast(services, replace(ASSUMED_TARIFF, storage=storage), ASSUMED_BASE_FEE_WEI)
+        review = review_funding(str(workflow), found, 1, None)
+        assert list(review.findings()) == []
+        assert review.advised_per_day <= funding.per_day
+        assert found.days(review.balance, 1) > 50

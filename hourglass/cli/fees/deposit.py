@@ -1,6 +1,6 @@
 """`hourglass fees deposit`: adds to an account's balance in the fee vault, and sets its daily budget."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -13,7 +13,10 @@ from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.fees.vaults import VaultOption, find_vault_with_allowances
 from hourglass.errors import ConfigError
+from hourglass.operations.declared.top_up import TopUp, top_up_destination, top_up_project
+from hourglass.operations.feeds.site import open_site
 from hourglass.operations.payer import Payer
+from hourglass.operations.project.settings import find_project
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -34,6 +37,12 @@ async def deposit(
     to: Annotated[
         str | None, typer.Option(help="The account that gets the credit. Default: the paying account.")
     ] = None,
+    chain: Annotated[
+        int | None,
+        typer.Option(
+            help="The ID of a destination chain, whose gas deposit gets the amounts. Default: the source chain."
+        ),
+    ] = None,
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
@@ -41,16 +50,37 @@ async def deposit(
 
     Within the budget, the balance pays for the account's executions, and for the schedules and deliveries that it
     sponsors. The account can withdraw the balance at any time.
+
+    In a project with `funding.deposit`, the amounts are split as `release publish` split them, so that the feeds' gas
+    deposit is topped up too. The emptier accounts get more. With --to or --vault, only the vault gets them.
     """
     account, amount_wei = context.address(to), parse_ether_to_wei(amount)
     budget_wei = None if per_day is None else parse_ether_to_wei(per_day)
     payer = await context.payer()
+    if (budget_wei or 0) > MAX_BUDGET_WEI:
+        raise invalid_config_error(
+            f"--per-day is {per_day}, but a budget is at most {MAX_BUDGET_WEI // 10**18:,} ETH."
+        )
+    parts: list[TopUp] = []
+    if chain not in (None, payer.chain.chain_id):
+        if to is not None or vault is not None:
+            raise invalid_config_error("--chain tops up your own gas deposit: omit --to and --vault.")
+        async with open_site(payer, chain) as site:
+            parts = await top_up_destination(site.target, amount_wei, budget_wei)
+    elif to is None and vault is None and (folder := find_project()) is not None:
+        parts = await top_up_project(payer, folder, amount_wei, budget_wei)
+    if parts and (chain not in (None, payer.chain.chain_id) or await FeeVault.find(payer.chain) is None):
+        show_record(
+            output,
+            {"deposited": ETHER.format_amount(amount_wei), "account": str(account)} | _split_fields(parts),
+        )
+        return
     fee_vault = await find_vault_with_allowances(payer.chain, vault)
-    if budget_wei is None:
+    if not parts and budget_wei is None:
         await payer.send(fee_vault.build_deposit_call(amount_wei, account), "Depositing")
-    else:
+    elif not parts and budget_wei is not None:
         await _deposit_with_budget(payer, fee_vault, account, amount_wei, budget_wei)
-    fields = {
+    fields: dict[str, Any] = {
         "deposited": ETHER.format_amount(amount_wei),
         "account": str(account),
         "credit in ether": ETHER.format_amount(await fee_vault.credit(None, account)),
@@ -63,7 +93,15 @@ async def deposit(
                 f"{account} has no daily budget, so its balance pays for no execution. → It sets one with "
                 "`hourglass fees deposit 0 --per-day AMOUNT`."
             )
-    show_record(output, fields)
+    show_record(output, fields | _split_fields(parts))
+
+
+def _split_fields(parts: list[TopUp]) -> dict[str, Any]:
+    def describe(part: TopUp) -> str:
+        limit = "" if part.per_day is None else f", up to {ETHER.format_amount(part.per_day)} a day"
+        return f"{part.account}: {ETHER.format_amount(part.deposited)}{limit}"
+
+    return {"split": [describe(part) for part in parts]} if parts else {}
 
 
 async def _deposit_with_budget(
@@ -71,10 +109,6 @@ async def _deposit_with_budget(
 ) -> None:
     if account != payer.address:
         raise invalid_config_error(f"Only {account} itself can set its budget: omit --per-day, or omit --to.")
-    if budget_wei > MAX_BUDGET_WEI:
-        raise invalid_config_error(
-            f"--per-day is {ETHER.format_amount(budget_wei)}, but a budget is at most {MAX_BUDGET_WEI // 10**18:,} ETH."
-        )
     if not isinstance(vault, AtCostVault):
         error = ConfigError(Reason.CONTRACT_OUTDATED, f"The fee vault {vault.address} has no daily budgets.")
         error.advice = "Omit --per-day. With this vault, `hourglass fees allow` limits what deliveries cost."

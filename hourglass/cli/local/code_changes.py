@@ -44,8 +44,8 @@ class ReloadWatcher:
 
     When such a workflow is edited, it is registered again, and any schedule that changed is replaced.
     """
-    deposit: str
-    """The deposit of each schedule, in ether."""
+    deposit: str | None
+    """The deposit of each schedule, in ether, or None if the creator's balance pays."""
     _consumers: dict[str, list[str | None]] = field(default_factory=dict)
     """The consumer address of each phase at the last check, by workflow."""
     _starts: dict[str, int] = field(default_factory=dict)
@@ -169,11 +169,15 @@ class ReloadWatcher:
                 "`hourglass dev`."
             )
         if report["starts"] > self._starts.get(spec, 0) and spec not in self.schedules:
-            command = "release publish" if is_released else f"schedule create {quote(_relative_paths(spec))}"
+            command = f"schedule create {quote(_relative_paths(spec))}"
+            if is_released and self.deposit is not None:
+                command = "release publish"
             _print_with_time(
                 "The edit declares a new schedule. If it does not exist yet, this command creates it:"
             )
-            out.print(f"  hourglass {command} --deposit {self.deposit}", soft_wrap=True)
+            if self.deposit is not None:
+                command += f" --deposit {self.deposit}"
+            out.print(f"  hourglass {command}", soft_wrap=True)
         self._starts[spec] = report["starts"]
         before, now = self._consumers[spec], [phase["consumer"] for phase in phases]
         self._consumers[spec] = now
@@ -196,9 +200,8 @@ class ReloadWatcher:
     async def _sync_schedules(self, spec: str) -> None:
         """Create the schedules that the edited workflow defines, and delete those that it no longer defines."""
         own_schedules = self.schedules[spec]
-        failed, stdout, stderr = await self._run_command(
-            "schedule", "create", spec, "--deposit", self.deposit
-        )
+        options = () if self.deposit is None else ("--deposit", self.deposit)
+        failed, stdout, stderr = await self._run_command("schedule", "create", spec, *options)
         if failed and NO_SCHEDULE_ERROR not in stderr:
             _print_with_time(f"The workflow's schedules could not be changed: {escape(stderr)}")
             return

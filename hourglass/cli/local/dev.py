@@ -43,7 +43,7 @@ SHUTDOWN_GRACE_S = 10.0
 """The time that a local network's nodes are given to shut down."""
 FEED_SEED = 7
 SCHEDULE_DEPOSIT_ETHER = "10"
-"""The deposit of each schedule on a local network, in ether. Lasts for more than a day."""
+"""The deposit of each schedule on a local network in ether, or the creator's balance if the network has fees."""
 EXAMPLES = Path(__file__).parents[2] / "examples"
 DEFAULT_WORKFLOW = f"{EXAMPLES}/price_agreement/workflow.py:oracle"
 
@@ -160,8 +160,8 @@ def dev(
         bool,
         typer.Option(
             "--fees",
-            help="Charge 0.01 ether per phase and 0.000001 ether per second of a stream, and pay the operators and "
-            "the aggregator. See `hourglass fees`.",
+            help="Charge the default fees of an AVS, and gas at cost. The creator's balance of 10 ether pays for the "
+            "scheduled workflows, within the advised daily budget. See `hourglass fees show`.",
         ),
     ] = False,
 ) -> None:
@@ -257,7 +257,8 @@ async def _run_dev_network(
                 workflows = {spec: load_workflow(spec) for spec in served}
                 # An event starts nothing before its schedule exists, so create the schedules before the ready line.
                 schedules, descriptions = await _create_schedules(network, workflows)
-                changes = ReloadWatcher(network, workflows, schedules, SCHEDULE_DEPOSIT_ETHER)
+                deposit = None if resolved_plan.fees and schedules else SCHEDULE_DEPOSIT_ETHER
+                changes = ReloadWatcher(network, workflows, schedules, deposit)
                 _print_network_summary(network, workflows, resolved_plan.sandbox is not None)
                 for description in descriptions:
                     out.print(f"\n{description}")

@@ -160,7 +160,8 @@ async def publish(
     the policies' delays. The command says when they end, and exits at once if that is later than --timeout.
 
     If hourglass.yaml declares `feeds` or `funding`, the command first shows what they lack on each chain and asks for
-    confirmation. After the registration, it deploys, connects and funds them. It pays each deposit only once.
+    confirmation. After the registration, it deploys, connects and funds them. It pays each deposit only once, and
+    says how long the deposit lasts and how many actions a day the budget allows.
 
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
     wait times out, and with 1 if the replacement of an execution cannot start.

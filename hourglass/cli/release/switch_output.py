@@ -82,6 +82,7 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
             }
             for feed in switch.declared.feeds
         ],
+        "forecast": None if switch.declared.funding is None else switch.declared.funding.as_json(),
         "started": [f"0x{execution.hex()}" for execution in switch.declared.started],
     }
 

@@ -6,6 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.arguments import (
     CreatorOption,
@@ -31,18 +32,27 @@ from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.policies.starters import allow_in_policies
-from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
+from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account, return_deposit
 from hourglass.operations.schedules.creating import (
     ScheduleCreator,
     WorkflowStartRules,
     note_daily_limits,
     parse_limits,
+    parse_sponsored_limits,
 )
 from hourglass.operations.schedules.funding import warn_about_new_limits, warn_about_used_limit
 from hourglass.operations.schedules.renewals import (
     fund_renewals,
     require_renewals,
+    sponsor_renewals,
     warn_about_missing_cover,
+)
+from hourglass.operations.schedules.sponsoring import (
+    end_sponsorship,
+    find_budgeted_vault,
+    find_sponsoring_vault,
+    is_meant_for_sponsorship,
+    sponsor,
 )
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
@@ -52,7 +62,6 @@ from hourglass.workflow.schedules import build_schedule
 app = typer.Typer()
 
 SHOWN_OCCURRENCES = 5
-WITHDRAW_ALL = 2**256 - 1
 
 ScheduleAddress = Annotated[
     str,
@@ -68,7 +77,8 @@ PerDayOption = Annotated[
     str | None,
     typer.Option(
         help="The maximum ether to spend per day (UTC). Default for a new schedule: a tenth of the deposit, "
-        "but at least a busy day on a network with fees, or for a stream with `until`."
+        "but at least a busy day on a network with fees, or for a stream with `until`. If a balance pays, this "
+        "limits only the gas of starts, and the default is no limit."
     ),
 ]
 MaxGasPriceOption = Annotated[
@@ -91,12 +101,12 @@ async def create(
         ),
     ],
     deposit: Annotated[
-        str,
+        str | None,
         typer.Option(
             help="The ether to deposit in each schedule for fees and gas. Any unspent amount can be "
-            "withdrawn."
+            "withdrawn. Default: the account's balance in the fee vault pays, within its daily budget."
         ),
-    ],
+    ] = None,
     every: Annotated[
         str | None,
         typer.Option(
@@ -136,7 +146,7 @@ async def create(
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Run the latest version of a workflow on a schedule, until the deposit is used up.
+    """Run the latest version of a workflow on a schedule, until its funds are used up.
 
     Each occurrence is started once, normally by an aggregator. Starting is permissionless, and the caller is reimbursed
     for gas.
@@ -159,9 +169,13 @@ async def create(
         )
         starts = WorkflowStartRules((timed_schedule,))
     account = await open_schedule_account(await context.payer())
-    terms = parse_limits(network, deposit, per_day, max_gas_price)
     renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
-    schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
+    if deposit is None:
+        limits = parse_sponsored_limits(network, per_day, max_gas_price)
+        schedule_creator = await ScheduleCreator.for_balance(account, context.address(creator), name, limits)
+    else:
+        terms = parse_limits(network, deposit, per_day, max_gas_price)
+        schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
     created = await schedule_creator.create(starts, again=again, renewal_deposit_wei=renewal_wei)
     note_daily_limits(account, created.schedules)
     print_rows(output, "", [schedule_row(schedule.overview) for schedule in created.schedules])
@@ -173,8 +187,8 @@ async def renewals(
     workflow: Annotated[
         str | None,
         typer.Argument(
-            help="A registered workflow to check. With --deposit, the account is also added to the workflow's "
-            "trust policies that list their starters."
+            help="A registered workflow to check. With --deposit, or if your balance pays, the account is also added "
+            "to the workflow's trust policies that list their starters."
         ),
     ] = None,
     deposit: Annotated[
@@ -191,22 +205,31 @@ async def renewals(
 
     Aggregators start at most one replacement for each stream and new table. One account covers all your workflows and
     their future versions. The commands `pause`, `resume` and `delete` accept its address.
+
+    If you have a daily budget in the fee vault and name a workflow, the command sets the account up without a deposit,
+    and your balance pays for it. For such an account, --deposit adds to your balance.
     """
     payer = await context.payer()
     latest = None if workflow is None else await require_latest_workflow(payer.chain, payer.address, workflow)
     account = await require_renewals(payer.chain, payer.network).account_of(payer.address)
-    if account is None and deposit is None:
-        raise invalid_config_error(f"{payer.address} has no renewal account: create it with --deposit ETHER.")
-    if account is None or (deposit, per_day, max_gas_price) != (None, None, None):
-        asked, deposit_wei, _ = parse_limits(payer.network, deposit or "0", per_day, max_gas_price)
+    asked, deposit_wei, _ = parse_limits(payer.network, deposit or "0", per_day, max_gas_price)
+    per_day_wei = None if per_day is None else asked.per_day_wei
+    price_wei = None if max_gas_price is None else asked.max_gas_price_wei
+    is_unfunded = account is None or (bool(account.obstacle) and not account.is_paused)
+    uses_balance = deposit is None and latest is not None and await find_budgeted_vault(payer) is not None
+    if uses_balance and is_unfunded:
+        account = await sponsor_renewals(payer, per_day_wei=per_day_wei, max_gas_price_wei=price_wei)
+    elif account is None and deposit is None:
+        raise invalid_config_error(
+            f"{payer.address} has no renewal account: create it with --deposit ETHER, or name a workflow if your "
+            "balance in the fee vault has a daily budget."
+        )
+    elif account is None or (deposit, per_day, max_gas_price) != (None, None, None):
         account = await fund_renewals(
-            payer,
-            deposit_wei,
-            per_day_wei=None if per_day is None else asked.per_day_wei,
-            max_gas_price_wei=None if max_gas_price is None else asked.max_gas_price_wei,
+            payer, deposit_wei, per_day_wei=per_day_wei, max_gas_price_wei=price_wei
         )
     if latest is not None:
-        if deposit is not None:
+        if deposit is not None or account.sponsor is not None:
             await allow_in_policies(payer, latest, account.address)
         await warn_about_missing_cover(payer, latest)
     show_record(output, _renewal_row(account))
@@ -282,7 +305,7 @@ async def resume(context: AccountContext, address: ScheduleAddress) -> None:
 
 @app.command(name="run-now")
 async def run_now(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
-    """Start an extra execution now. The account pays for gas, and the fee is paid from the schedule's deposit."""
+    """Start an extra execution now. The account pays for gas, and the schedule's funds pay the fee."""
     account = await open_schedule_account(await context.payer())
     receipt = await account.send_owner_call(parse_address_argument(address), "startNow")
     (started,) = (
@@ -297,13 +320,19 @@ async def deposit(
     address: ScheduleAddress,
     amount: Annotated[str, typer.Argument(help="The amount in ether.")],
 ) -> None:
-    """Add ether to a schedule's deposit. Any account may do this."""
-    account = await open_schedule_account(await context.payer())
-    await account.send(
-        CallContract(parse_address_argument(address), b"", ETHER.parse_amount(amount, "AMOUNT"))
-    )
-    print_note("The amount was added.")
-    await warn_about_used_limit(account, parse_address_argument(address))
+    """Add ether to a schedule's deposit, or to its owner's balance if that pays for it. Any account may do this."""
+    account, schedule = await open_schedule_account(await context.payer()), parse_address_argument(address)
+    wei = ETHER.parse_amount(amount, "AMOUNT")
+    owner = await account.chain.view_or_none(load_contract("TimedSchedule"), schedule, "owner")
+    if owner is not None and (vault := await find_sponsoring_vault(account.chain, owner, schedule)):
+        await account.send(vault.build_deposit_call(wei, owner))
+        print_note(
+            f"The amount was added to the balance of {owner} in the fee vault, which pays for the schedule."
+        )
+    else:
+        await account.send(CallContract(schedule, b"", wei))
+        print_note("The amount was added.")
+    await warn_about_used_limit(account, schedule)
 
 
 @app.command()
@@ -326,6 +355,10 @@ async def limit(
     )
     await warn_about_new_limits(account, parse_address_argument(address), changed)
     await account.send_owner_call(parse_address_argument(address), "setLimits", changed.as_tuple())
+    # Deleting a schedule ends its sponsorship.
+    is_revived = changed.runs and not current.runs and is_meant_for_sponsorship(current)
+    if is_revived and (vault := await find_budgeted_vault(account)):
+        await sponsor(account, vault, [parse_address_argument(address)])
     print_note("The schedule's limits were changed.")
 
 
@@ -350,7 +383,8 @@ async def trust(context: AccountContext, address: ScheduleAddress) -> None:
 async def delete(context: AccountContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
     """End a schedule, and withdraw the rest of its deposit. Its running executions continue, unless you pass --cancel.
 
-    Run the command again to withdraw refunds that reach the schedule later.
+    Your balance in the fee vault stops sponsoring the schedule. Run the command again to withdraw refunds that reach
+    the schedule later.
     """
     account = await open_schedule_account(await context.payer())
     current = await account.schedules.limits(parse_address_argument(address))
@@ -358,7 +392,8 @@ async def delete(context: AccountContext, address: ScheduleAddress, cancel: Canc
     await account.send_owner_call(parse_address_argument(address), "setLimits", ended.as_tuple())
     if cancel:
         await _cancel_executions(account, address)
-    await account.send_owner_call(parse_address_argument(address), "withdraw", WITHDRAW_ALL)
+    await end_sponsorship(account, parse_address_argument(address))
+    await return_deposit(account, parse_address_argument(address))
     await account.withdraw_tokens(parse_address_argument(address))
     print_note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")
 
@@ -373,10 +408,11 @@ async def _cancel_executions(account: ScheduleAccount, address: str) -> None:
 
 def _renewal_row(account: RenewalAccount) -> dict[str, Any]:
     """Return the fields that `hourglass schedule renewals` shows. Programs compare the values of `state`."""
+    balance, per_day_wei = account.sponsor, account.limits.per_day_wei
     return {
         "account": str(account.address),
         "state": account.obstacle or "is active",
-        "deposit": format_ether(account.balance_wei),
-        "per day": format_ether(account.limits.per_day_wei),
+        "deposit": format_ether(account.balance_wei if balance is None else balance.balance),
+        "per day": format_ether(per_day_wei if balance is None else min(per_day_wei, balance.budget)),
         "max gas price": format_gwei(account.limits.max_gas_price_wei),
-    }
+    } | ({} if balance is None else {"paid from": "owner's balance"})

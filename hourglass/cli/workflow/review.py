@@ -17,6 +17,7 @@ from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.screen import out, parse_markup, print_note
 from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.workflow.feed_review import review_feed_kinds
+from hourglass.cli.workflow.funding_forecast import review_funding
 from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
@@ -25,6 +26,8 @@ from hourglass.extensions.delivery.contracts.remote_consumers import reports_cli
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.releases.local_source import definition_on_network
+from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
+from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.review.monthly_costs import (
     ASSUMED_TARIFF,
     Cost,
@@ -71,6 +74,8 @@ class WorkflowReview:
     """The type that each phase's handler returns."""
     month: MonthlyCosts | None = None
     """The cost of the time-based schedules that the workflow's code declares, if there are any."""
+    funding: FundingReview | None = None
+    """The spending from a balance, if the network charges gas at cost or is unknown."""
 
     @property
     def currency(self) -> Currency | None:
@@ -114,7 +119,7 @@ async def review_workflow(
         name, definition, findings, starts=starts, tolerances=tolerances, value_types=value_types
     )
     if network is None:
-        return _with_month(offline, workflow, ASSUMED_TARIFF)
+        return _with_estimates(offline, spec, workflow, ASSUMED_TARIFF)
     creator_address = None if creator is None else parse_address_argument(creator)
     if creator_address is None and network.key is not None:
         creator_address = load_paying_account(network).address
@@ -126,13 +131,24 @@ async def review_workflow(
         creator=creator_address,
         network_review=network_review,
     )
-    return _with_month(online, workflow, network_review.tariff or ASSUMED_TARIFF)
+    return _with_estimates(online, spec, workflow, network_review.tariff or ASSUMED_TARIFF)
 
 
-def _with_month(review: WorkflowReview, workflow: Workflow, tariff: Tariff) -> WorkflowReview:
+def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tariff: Tariff) -> WorkflowReview:
     assert review.definition is not None
-    month = estimate_month(review.definition, workflow.schedules, tariff)
-    return replace(review, month=month, findings=[*review.findings, *warn_about_idle_runs(workflow, month)])
+    month, funding = estimate_month(review.definition, workflow.schedules, tariff), None
+    services, online = [Service.of(workflow, review.definition)], review.network_review
+    if online is None:
+        funding = review_funding(spec, forecast(services, tariff, ASSUMED_BASE_FEE_WEI), 0, None)
+    elif review.network is not None and (fees := online.gas_fees) is not None:
+        found = forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei)
+        funding = review_funding(spec, found, review.network.chain.chain_id, online.account)
+    findings = [
+        *review.findings,
+        *warn_about_idle_runs(workflow, month),
+        *(funding.findings() if funding else ()),
+    ]
+    return replace(review, month=month, funding=funding, findings=findings)
 
 
 async def _review_on_network(
@@ -241,6 +257,7 @@ def as_json(report: WorkflowReview) -> dict[str, Any]:
         "creator": None if report.creator is None else str(report.creator),
         "costs": None if network_review is None else _costs_as_json(network_review.costs),
         "month": _month_as_json(report.month, has_fees=report.currency is not None),
+        "forecast": None if report.funding is None else report.funding.as_json(),
     }
 
 
@@ -365,6 +382,11 @@ def print_review(report: WorkflowReview) -> None:
         out.print("Operator sets, roles and costs were not checked, as no network was given.", style="dim")
     if report.month is not None:
         _print_month(report.month, report.currency)
+    if report.funding is not None:
+        if report.network_review is None:
+            out.print("The following amounts assume the default fees of an AVS.", style="dim")
+        for line in report.funding.lines():
+            out.print(line)
     errors, warnings = report.count("error"), report.count("warning")
     out.print(f"{_pluralize(errors, 'error')}, {_pluralize(warnings, 'warning')}.")
 
@@ -381,6 +403,8 @@ def _print_costs(costs: Costs) -> None:
         parts += [f"a fee of {fee}"] if fee else []
         if parts:
             out.print(f"{label} {' and '.join(parts)}")
+    if prices is not None and prices.terms is not None:
+        out.print("That fee includes a deposit for gas. The unused part returns.", style="dim")
 
 
 def _print_month(month: MonthlyCosts, currency: Currency | None) -> None:

@@ -105,11 +105,35 @@ def _constant(address: Address) -> Callable[[], Address]:
     return lambda: address
 
 
-async def plan_gas(plan: Plan, site: Site, budget: GasBudget, covered: Sequence[Covered]) -> None:
-    """Add the steps that a chain's deposit lacks. Raises ConfigError or ChainError."""
+async def plan_gas(
+    plan: Plan,
+    site: Site,
+    budget: GasBudget,
+    covered: Sequence[Covered],
+    *,
+    may_lower_limit: bool = True,
+    advised_per_day: int = 0,
+) -> None:
+    """Add the steps that a chain's deposit lacks. Raises ConfigError or ChainError.
+
+    Without `may_lower_limit`, a higher daily limit stays, because the creator's other projects may need it.
+    `advised_per_day` is the least daily limit of a new deposit for which none is declared.
+    """
     payer = site.target
     deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    planner = _GasPlanner(plan, site, budget, deposits, await deposits.account(payer.address))
+    account = await deposits.account(payer.address)
+    if budget.per_day is None and not account.has_terms:
+        per_day = max(advised_per_day, budget.deposit // DEFAULT_DEPOSIT_DAYS)
+        budget = budget.model_copy(update={"per_day": per_day})
+    elif budget.per_day is not None and budget.per_day < account.per_day and not may_lower_limit:
+        chain_id = payer.chain.chain_id
+        plan.notes.append(
+            f"The gas deposit on chain {chain_id} keeps its daily limit of {ETHER.format_amount(account.per_day)}, "
+            f"although this project needs only {ETHER.format_amount(budget.per_day)}, because all projects of "
+            f"{payer.address} share it. To lower it, run `hourglass gas limit ETHER --chain {chain_id}`."
+        )
+        budget = budget.model_copy(update={"per_day": None})
+    planner = _GasPlanner(plan, site, budget, deposits, account)
     planner.plan_payment()
     await planner.plan_terms()
     updates_per_day = 0
@@ -125,6 +149,7 @@ async def plan_gas(plan: Plan, site: Site, budget: GasBudget, covered: Sequence[
 async def note_uncovered(plan: Plan, site: Site, covered: Sequence[Covered]) -> None:
     """Name the feeds whose updates nobody pays for, on a chain without a declared deposit. Raises ChainError."""
     payer = site.target
+    setting = "deposit" if site.destination_id is None else f"chains.{site.destination_id}"
     for contract in covered:
         if not contract.heartbeats_s:
             continue
@@ -134,7 +159,7 @@ async def note_uncovered(plan: Plan, site: Site, covered: Sequence[Covered]) -> 
                 continue
         plan.notes.append(
             f"! No gas deposit on chain {payer.chain.chain_id} pays for {contract.label}, so an aggregator sends them "
-            "only if its `feeds_of` lists you. To pay for them, declare `funding.gas`."
+            f"only if its `feeds_of` lists you. To pay for them, declare `funding.{setting}`."
         )
 
 
@@ -191,9 +216,8 @@ class _GasPlanner:
     def _limits(self) -> tuple[int, int]:
         """The daily limit and the highest gas price that the deposit will have, in wei."""
         account, budget = self.account, self.budget
-        per_day = account.per_day if account.has_terms else budget.deposit // DEFAULT_DEPOSIT_DAYS
         return (
-            per_day if budget.per_day is None else budget.per_day,
+            account.per_day if budget.per_day is None else budget.per_day,
             budget.max_gas_price or account.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI,
         )
 

@@ -5,7 +5,9 @@ from dataclasses import dataclass, field
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import format_gwei
+from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.creating import CreatedSchedule
+from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 
@@ -42,6 +44,8 @@ class Plan:
     feeds: list[FeedAddress] = field(default_factory=list)
     schedules: list[CreatedSchedule] = field(default_factory=list)
     started: list[ExecutionId] = field(default_factory=list)
+    funding: FundingReview | None = None
+    """The forecast, if a balance in the fee vault pays for the executions."""
 
     def deposits(self) -> dict[int, int]:
         """Return the wei that the steps pay, for each chain on which they pay any."""
@@ -71,4 +75,6 @@ class Plan:
 
 def describe_limits(per_day_wei: int, max_gas_price_wei: int) -> str:
     """Return an account's spending limits with their units."""
+    if per_day_wei == NO_DAILY_LIMIT:
+        return f"for gas at up to {format_gwei(max_gas_price_wei)}, within the balance's budget"
     return f"{ETHER.format_amount(per_day_wei)} a day at up to {format_gwei(max_gas_price_wei)}"

@@ -6,10 +6,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash, workflow_id
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
 from hourglass.operations.consumer_lookup import consumer_slots
+from hourglass.operations.declared.balance import BalancePlanner, plan_delivery_credit
 from hourglass.operations.declared.connected import (
     check_meanings,
     describe_unreadable_chains,
@@ -18,12 +21,23 @@ from hourglass.operations.declared.connected import (
 from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
+from hourglass.operations.declared.needs import find_deliveries, read_needs
 from hourglass.operations.declared.plan import Plan, Step
 from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
+from hourglass.operations.declared.split import (
+    Needs,
+    Split,
+    destination_budget,
+    has_own_deposit,
+    split_funding,
+)
 from hourglass.operations.feeds.site import Site, open_site
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
+from hourglass.operations.project.funding_settings import Budget, FundingConfig
 from hourglass.operations.project.settings import ProjectConfig, load_project
+from hourglass.operations.review.forecast import Service
+from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.project.contract_addresses import PROJECT
@@ -49,9 +63,12 @@ class Declarations:
     confirm: Confirm | None = None
     force: bool = False
     """Leave out the declarations for an unreachable destination chain. Its feeds stay connected."""
+    own_deposits: Mapping[str, int] = field(default_factory=dict)
+    """The wei that options give to the `schedules` or `renewals` of a project with `funding.deposit`."""
     _confirmed: set[tuple[int, str]] = field(default_factory=set)
     _noted: set[str] = field(default_factory=set)
     _lacked_funds: bool = False
+    _has_shown_forecast: bool = False
 
     async def review(self) -> tuple[Plan, list[WorkflowDefinition]]:
         """Report the plan and get consent. Return it with the definitions to register, which name the existing feeds.
@@ -92,6 +109,9 @@ class Declarations:
     def _report(self, plan: Plan) -> None:
         steps = {(step.chain_id, step.description) for step in plan.steps}
         is_new = not steps <= self._confirmed
+        if plan.funding is not None and not self._has_shown_forecast:
+            self._has_shown_forecast = True
+            plan.notes += [*plan.funding.lines(), *(f"! {each.text}" for each in plan.funding.findings())]
         notes = [note for note in dict.fromkeys(plan.notes) if note not in self._noted]
         for line in (*(plan.lines() if is_new else ()), *notes):
             self.payer.progress.note(line)
@@ -132,8 +152,7 @@ class Declarations:
             if feeds or project.funding.model_fields_set:
                 versions = [await self._version_of(with_feeds(each, feeds)) for each in self.definitions]
                 await self._plan_feeds(plan, project, feeds, versions, sites)
-                await self._plan_gas(plan, project, feeds, sites)
-                await self._plan_schedules(plan, project, feeds, versions)
+                await self._plan_funding(plan, project, feeds, versions, sites)
             else:
                 # The last feed may have been removed. A project without declarations is never asked for consent.
                 for definition in self.definitions:
@@ -145,13 +164,18 @@ class Declarations:
         funding, used = project.funding, {feed.chain_id for feed in feeds}
         for definition in self.definitions:
             slots = consumer_slots(definition, self.payer.chain.chain_id)
-            used.update(chain_id for _, chain_id in slots if funding.gas_by_chain.get(chain_id, funding.gas))
+            used.update(chain_id for _, chain_id in slots if destination_budget(funding, chain_id))
         return [other.chain_id for other in self.payer.network.chains if other.chain_id in used]
 
     def _check_names(self, project: ProjectConfig) -> None:
         """Raise ConfigError if a feed names a workflow that is not published, or a chain that the network lacks."""
         names = [definition.name for definition in self.definitions]
         chains = [self.payer.chain.chain_id, *(other.chain_id for other in self.payer.network.chains)]
+        if chains[0] in project.funding.chains:
+            raise invalid_config_error(
+                f"`funding.chains.{chains[0]}` in {PROJECT}: this is the source chain. Move its amounts to "
+                "`funding.deposit` and `funding.per_day`."
+            )
         for name, config in project.feeds.items():
             if (workflow := project.policies[config.policy].workflow) not in names:
                 raise invalid_config_error(
@@ -204,32 +228,93 @@ class Declarations:
             for chain_id, text in await find_consumer_changes(self.payer, version.definition):
                 plan.steps.append(Step(chain_id, text, None))
 
+    def _with_own_deposits(self, funding: FundingConfig) -> FundingConfig:
+        accounts = {
+            name: (getattr(funding, name) or Budget()).model_copy(update={"deposit": wei})
+            for name, wei in self.own_deposits.items()
+        }
+        return funding.model_copy(update=accounts)
+
+    async def _plan_funding(
+        self,
+        plan: Plan,
+        project: ProjectConfig,
+        feeds: Sequence[DeclaredFeed],
+        versions: Sequence[RegisteredWorkflow],
+        sites: Mapping[int, Site],
+    ) -> None:
+        payer, funding = self.payer, self._with_own_deposits(project.funding)
+        needs = Needs()
+        if funding.deposit is not None:
+            needs = await read_needs(payer, self.workflows, self.definitions, feeds)
+        split = split_funding(funding, needs, payer.chain.chain_id)
+        deliveries, review = find_deliveries(payer, self.definitions, feeds), None
+        if (vault := await AtCostVault.current(payer.chain)) is not None and split.balance is not None:
+            services = [
+                Service.of(workflow, version.definition)
+                for workflow, version in zip(self.workflows, versions, strict=True)
+            ]
+            is_split = needs.feeds and not has_own_deposit(funding.gas_on(payer.chain.chain_id))
+            review = FundingReview(await forecast_on_network(vault, services), is_split=is_split)
+        advised_wei = review.advised_per_day // 2 if review is not None and review.is_split else 0
+        await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
+        if split.balance is not None and vault is not None and review is not None:
+            balance = BalancePlanner(plan, payer, vault, split.balance)
+            await self._plan_schedules(plan, split, feeds, versions, balance)
+            await balance.add_steps(deliveries, review, split.sponsors_schedules)
+            return
+        if split.balance is not None and deliveries is not None:
+            earlier_vault = await FeeVault.find_or_raise(payer.chain)
+            await plan_delivery_credit(plan, payer, earlier_vault, split.balance, deliveries)
+        elif funding.deposit is None:
+            self._note_unpaid_results(plan, feeds)
+        elif not (split.schedules or split.renewals or split.gas):
+            plan.notes.append(
+                "! `funding.deposit` is not applied, because there is no account to pay it into."
+            )
+        await self._plan_schedules(plan, split, feeds, versions, None)
+
     async def _plan_gas(
-        self, plan: Plan, project: ProjectConfig, feeds: Sequence[DeclaredFeed], sites: Mapping[int, Site]
+        self,
+        plan: Plan,
+        project: ProjectConfig,
+        split: Split,
+        feeds: Sequence[DeclaredFeed],
+        sites: Mapping[int, Site],
+        advised_wei: int,
     ) -> None:
         # An unreachable chain has a warning of its own.
         funding, funded = project.funding, set(self._destinations(project, feeds)).difference(sites)
         for chain_id, site in sites.items():
-            budget, covered = (
-                funding.gas_by_chain.get(chain_id, funding.gas),
-                find_covered(site, self.definitions, feeds),
-            )
+            is_source, stated = site.destination_id is None, funding.gas_on(chain_id)
+            budget = split.gas if is_source else destination_budget(funding, chain_id)
+            covered = find_covered(site, self.definitions, feeds)
             if budget is None:
                 await note_uncovered(plan, site, covered)
             elif covered:
-                await plan_gas(plan, site, budget, covered)
+                await plan_gas(
+                    plan,
+                    site,
+                    budget,
+                    covered,
+                    may_lower_limit=stated is not None and stated.per_day is not None,
+                    advised_per_day=advised_wei if is_source else 0,
+                )
                 funded.add(chain_id)
         unused = [f"gas_by_chain.{chain_id}" for chain_id in funding.gas_by_chain if chain_id not in funded]
+        unused += [f"chains.{chain_id}" for chain_id in funding.chains if chain_id not in funded]
         plan.notes += [
             f"! `funding.{name}` is not applied, because there is no stream's feed or cross-chain consumer to pay for."
             for name in (*unused, *(["gas"] if funding.gas and not funded else []))
         ]
+
+    def _note_unpaid_results(self, plan: Plan, feeds: Sequence[DeclaredFeed]) -> None:
         streams = {
             (each.name, n) for each in self.definitions for n, p in enumerate(each.phases) if p.is_stream
         }
         plan.notes += [
             f"The feed {feed.name} on chain {feed.chain_id} gets results, which no gas deposit pays for on the source "
-            "chain. To reimburse their delivery, use `hourglass fees allow`."
+            "chain. To reimburse their delivery, declare `funding.deposit`, or use `hourglass fees allow`."
             for feed in feeds
             if feed.address is None
             and feed.destination_id is None
@@ -239,15 +324,17 @@ class Declarations:
     async def _plan_schedules(
         self,
         plan: Plan,
-        project: ProjectConfig,
+        split: Split,
         feeds: Sequence[DeclaredFeed],
         versions: Sequence[RegisteredWorkflow],
+        balance: BalancePlanner | None,
     ) -> None:
-        funding = project.funding
-        if funding.renewals is not None:
-            await plan_renewals(plan, self.payer, funding.renewals, versions)
+        if split.renewals is not None:
+            sponsor = balance if split.sponsors_renewals else None
+            await plan_renewals(plan, self.payer, split.renewals, versions, sponsor)
+        sponsor = balance if split.sponsors_schedules else None
         rules = [WorkflowStartRules.from_workflow(workflow) for workflow in self.workflows]
-        if funding.schedules is not None and not any(rules):
+        if split.schedules is not None and not any(rules):
             plan.notes.append(
                 "! `funding.schedules` is not applied, because no workflow declares a schedule."
             )
@@ -263,11 +350,11 @@ class Declarations:
                 and payloads
                 and decode_payload(feed.config.payload) not in payloads
             ]
-            if starts and funding.schedules is not None:
+            if starts and split.schedules is not None:
                 account = await open_schedule_account(self.payer)
-                await SchedulePlanner(plan, account, funding.schedules, version, self.max_fee).add_steps(
-                    starts
-                )
+                await SchedulePlanner(
+                    plan, account, split.schedules, version, self.max_fee, sponsor
+                ).add_steps(starts)
             elif not starts and any(feed.workflow == name and feed.address is None for feed in feeds):
                 plan.notes.append(
                     f"{name} declares no schedule, so its feeds get values only after `hourglass workflow execute`."

@@ -4,13 +4,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
+from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import is_active
+from hourglass.operations.declared.balance import BalancePlanner
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.payer import Payer
@@ -32,6 +34,7 @@ from hourglass.operations.schedules.funding import (
     quote_ether_fee,
 )
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
+from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT, is_meant_for_sponsorship
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
@@ -53,14 +56,26 @@ def _describe(limits: SpendingLimits) -> str:
     return describe_limits(limits.per_day_wei, limits.max_gas_price_wei)
 
 
+def _describe_deposit(wei: int, balance: BalancePlanner | None) -> str:
+    return f" with {ETHER.format_amount(wei)}" if balance is None else ""
+
+
 def _describe_payload(payload: bytes) -> str:
     return f"the payload 0x{payload.hex()}" if payload else "an empty payload"
 
 
 def _plan_limits(
-    plan: Plan, payer: Payer, label: str, account: Address, current: SpendingLimits, budget: Budget
+    plan: Plan,
+    payer: Payer,
+    label: str,
+    account: Address,
+    current: SpendingLimits,
+    budget: Budget,
+    becomes_sponsored: bool = False,
 ) -> None:
-    wanted = _with_budget(current, budget)
+    wanted = _with_budget(
+        replace(current, per_day_wei=NO_DAILY_LIMIT) if becomes_sponsored else current, budget
+    )
     if wanted != current:
         call = EvmSchedules.build_owner_call(account, "setLimits", wanted.as_tuple())
         text = f"Let {label} {account} pay {_describe(wanted)}, instead of {_describe(current)}."
@@ -68,35 +83,51 @@ def _plan_limits(
 
 
 async def plan_renewals(
-    plan: Plan, payer: Payer, budget: Budget, versions: Sequence[RegisteredWorkflow]
+    plan: Plan,
+    payer: Payer,
+    budget: Budget,
+    versions: Sequence[RegisteredWorkflow],
+    balance: BalancePlanner | None = None,
 ) -> None:
-    """Add the steps that the renewal account lacks. Raises ConfigError or ChainError."""
+    """Add the steps that the renewal account lacks. `balance` sponsors it. Raises ConfigError or ChainError."""
     streams = [version for version in versions if version.definition.has_only_streams]
     if not streams:
         plan.notes.append("! `funding.renewals` is not applied, because no workflow has only streams.")
         return
     renewals = require_renewals(payer.chain, payer.network)
     if account := await renewals.account_of(payer.address):
-        command = "hourglass schedule renewals --deposit ETHER"
-        plan.note_shortfall("The renewal account", account.balance_wei, budget.deposit, command)
-        if account.obstacle:
-            plan.notes.append(f"! The renewal account {account.address} {account.obstacle}.")
-        _plan_limits(plan, payer, "the renewal account", account.address, account.limits, budget)
+        label, address, becomes_sponsored = "the renewal account", account.address, False
+        if balance is None:
+            command = "hourglass schedule renewals --deposit ETHER"
+            plan.note_shortfall("The renewal account", account.balance_wei, budget.deposit, command)
+        else:
+            becomes_sponsored = await balance.add_existing(
+                label, address, account.balance_wei, not account.limits.runs, is_schedule=False
+            )
+        is_stopped = account.is_paused or not account.limits.runs or not account.is_trusted
+        if account.obstacle and (balance is None or is_stopped):
+            plan.notes.append(f"! The renewal account {address} {account.obstacle}.")
+        _plan_limits(plan, payer, label, address, account.limits, budget, becomes_sponsored)
         return
     # A disabled table affects all streams on the same day.
-    limits = _initial_limits(payer, budget, budget.deposit)
+    limits = _initial_limits(payer, budget, budget.deposit if balance is None else NO_DAILY_LIMIT)
+    new_address: Address | None = None
 
     async def create() -> None:
+        nonlocal new_address
         # The plan did not see a creation that an interrupted run left pending.
         await payer.sender.finish_previous_run()
         created = await renewals.account_of(payer.address) or await fund_renewals(
             payer, budget.deposit, per_day_wei=limits.per_day_wei, max_gas_price_wei=limits.max_gas_price_wei
         )
+        new_address = created.address
         for version in streams:
             await allow_in_policies(payer, version, created.address)
 
-    deposit = ETHER.format_amount(budget.deposit)
-    text = f"Create the renewal account with {deposit}, once. It may pay {_describe(limits)}."
+    if balance is not None:
+        balance.add_new("the renewal account", lambda: new_address, is_schedule=False)
+    deposit = _describe_deposit(budget.deposit, balance)
+    text = f"Create the renewal account{deposit}, once. It may pay {_describe(limits)}."
     plan.steps.append(Step(payer.chain.chain_id, text, create, budget.deposit))
     if token := await find_fee_token(payer.chain):
         plan.notes.append(
@@ -113,26 +144,39 @@ class SchedulePlanner:
     budget: Budget
     version: RegisteredWorkflow
     max_fee: str | None
+    balance: BalancePlanner | None = None
+    """The balance that sponsors the schedules, or None if they have their own deposits."""
 
     async def add_steps(self, starts: WorkflowStartRules) -> None:
         """Add the steps for what is missing. Raises ConfigError or ChainError."""
-        account, budget = self.account, self.budget
+        account, budget, balance = self.account, self.budget, self.balance
+        per_day_wei = budget.deposit // DEFAULT_DEPOSIT_DAYS if balance is None else NO_DAILY_LIMIT
         creator = ScheduleCreator(
             account,
             account.address,
             self.version.definition.name,
-            _initial_limits(account, budget, budget.deposit // DEFAULT_DEPOSIT_DAYS),
+            _initial_limits(account, budget, per_day_wei),
             budget.deposit,
-            has_default_limit=budget.per_day is None,
+            has_default_limit=budget.per_day is None and balance is None,
             is_declared=True,
+            vault=None if balance is None else balance.vault,
         )
         owned, payloads = await creator.reusable_schedules(), set[bytes]()
+        undeclared = list(owned)
         for label, rule in _single_rules(starts):
             found = [overview for overview in owned if not await creator.count_missing(rule, [overview])]
             # Of several schedules with one payload, only the first starts the stream.
             timed = next((each for each in rule.times if each.payload not in payloads), None)
             payloads.update(each.payload for each in rule.times)
             await self._plan_schedule(creator, label, rule, found[0] if found else None, timed)
+            undeclared = [each for each in undeclared if each not in found[:1]]
+        # A schedule of an earlier release of the project runs until it is deleted, and a rollback may need it.
+        for overview in undeclared:
+            if balance is not None and (
+                is_meant_for_sponsorship(overview.limits)
+                or await balance.vault.sponsors(account.address, overview.schedule)
+            ):
+                await _add_to_balance(balance, overview)
 
     async def _plan_schedule(
         self,
@@ -164,12 +208,19 @@ class SchedulePlanner:
 
         if existing is None:
             text = (
-                f"Create a schedule of {name} with {ETHER.format_amount(creator.deposit_wei)}, once. It may pay "
+                f"Create a schedule of {name}{_describe_deposit(creator.deposit_wei, self.balance)}, once. It may pay "
                 f"{await self._describe_new_limits(creator, rule)}. Immutable: {label}."
             )
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei))
+            if self.balance is not None:
+                self.balance.add_new(f"the new schedule of {name}", lambda: address)
         elif await self._review(existing):
             plan.steps.append(Step(chain_id, f"Trust the schedule {address} to start {name}.", create))
+        if self.balance is not None:
+            if timed is not None and await self._needs_first_start(timed, existing):
+                text = f"Start the stream of {name} with {_describe_payload(timed.payload)}, once. The balance pays."
+                self.balance.later.append(Step(chain_id, text, start))
+            return
         await self._note_low_limits(creator, rule, existing)
         lacks_tokens = await self._note_missing_tokens(existing)
         if timed is None or not await self._needs_first_start(timed, existing):
@@ -189,6 +240,8 @@ class SchedulePlanner:
     async def _describe_new_limits(self, creator: ScheduleCreator, rule: WorkflowStartRules) -> str:
         timed = next(iter(rule.times), None)
         limits = await creator.fit_limits(self.version, timed)
+        if self.balance is not None:
+            return _describe(limits)
         start_wei, _ = await estimate_start(self.account.chain, self.version, creator.creator, timed, limits)
         allowance = f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
         return _describe(limits) + allowance
@@ -262,11 +315,14 @@ class SchedulePlanner:
                 f"! Schedule {address} of {overview.workflow} {state}, and is not replaced. "
                 f"To continue, use `{command}`."
             )
-        else:
+        elif self.balance is None:
             command = f"hourglass schedule deposit {address} ETHER"
             plan.note_shortfall(f"Schedule {address}", overview.balance_wei, self.budget.deposit, command)
+        becomes_sponsored = self.balance is not None and await _add_to_balance(self.balance, overview)
         if overview.limits is not None and overview.limits.runs:
-            _plan_limits(plan, account, "the schedule", address, overview.limits, self.budget)
+            _plan_limits(
+                plan, account, "the schedule", address, overview.limits, self.budget, becomes_sponsored
+            )
         deliveries = await open_deliveries(account.chain, account.network.chain)
         return (
             is_active(overview)
@@ -293,14 +349,32 @@ class SchedulePlanner:
 
     async def _start(self, schedule: Address, payload: bytes) -> None:
         chain, version = self.account.chain, self.version
-        if (vault := await FeeVault.find(chain)) is not None:
-            price = await vault.quote(version.workflow_id, schedule, payload, len(version.definition.phases))
+        start = version.workflow_id, schedule, payload, len(version.definition.phases)
+        if self.balance is not None:
+            base_fee_wei = (await chain.fees()).base_fee_wei
+            try:
+                locked = await self.balance.vault.check_start(self.account.address, *start, base_fee_wei)
+            except RevertedError as error:
+                # A start that reverts would fail the command, and with it a Safe's whole batch.
+                self.account.progress.note(
+                    f"! The stream of {version.definition.name} is not started. {error.detail} Run `hourglass fees "
+                    "deposit ETHER --per-day ETHER`, and then this command again."
+                )
+                return
+            self.account.progress.fee(await check_fee_limit(chain, Price(None, locked), self.max_fee))
+        elif (vault := await FeeVault.find(chain)) is not None:
+            price = await vault.quote(*start)
             self.account.progress.fee(await check_fee_limit(chain, price, self.max_fee))
         receipt = await self.account.send_owner_call(schedule, "startNow")
         events = (logged.event for logged in receipt.events)
         self.plan.started += [
             each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted)
         ]
+
+
+async def _add_to_balance(balance: BalancePlanner, overview: ScheduleOverview) -> bool:
+    has_ended = not is_active(replace(overview, is_paused=False))
+    return await balance.add_existing("the schedule", overview.schedule, overview.balance_wei, has_ended)
 
 
 def _single_rules(starts: WorkflowStartRules) -> Iterator[tuple[str, WorkflowStartRules]]:

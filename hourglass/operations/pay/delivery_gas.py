@@ -12,7 +12,9 @@ async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> in
     A limit that the creator has set with `hourglass fees allow` stays, even a limit of zero. Raises ChainError.
     """
     chain, address = payer.chain, payer.network.chain.deliveries
-    if address is None or not definition.consumers or (vault := await AtCostVault.current(chain)) is None:
+    # A gas deposit pays for a stream's updates.
+    has_results = any(not definition.phases[index].is_stream for index in definition.consumers)
+    if address is None or not has_results or (vault := await AtCostVault.current(chain)) is None:
         return 0
     deliveries = Address.parse(address)
     allowance = await vault.allowance(payer.address, deliveries)

@@ -1,8 +1,8 @@
 """The `funding` of `hourglass.yaml`: the deposits that `release publish` pays once, and their spending limits."""
 
-from typing import Annotated, NewType
+from typing import Annotated, NewType, Self
 
-from pydantic import BeforeValidator, Field, WithJsonSchema
+from pydantic import BeforeValidator, Field, WithJsonSchema, model_validator
 
 from hourglass.common.amounts import parse_with_unit
 from hourglass.settings.types import StrictModel
@@ -24,12 +24,27 @@ GasPrice = Annotated[
     AmountWithUnit, Field(gt=0, lt=2**64), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})
 ]
 
+DailyBudget = Annotated[
+    AmountWithUnit, Field(gt=0, lt=2**80), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})
+]
 
-class Budget(StrictModel):
-    """A deposit and its limits. A limit that you omit keeps its value in an existing account."""
+
+class ChainFunding(StrictModel):
+    """The deposit and daily budget on a destination chain."""
 
     deposit: Wei
-    """The ether that a new account gets, such as 0.5 ether. An existing account is never topped up."""
+    """The ether that the chain's gas deposit gets once, such as 0.2 ether."""
+    per_day: DailyBudget | None = None
+    """The most that the gas deposit pays per day (UTC). Initially a tenth of the deposit."""
+
+
+class Budget(StrictModel):
+    """One account's deposit and limits. A limit that you omit keeps its value in an existing account."""
+
+    deposit: Wei = AmountWithUnit(0)
+    """The ether that a new account gets, in addition to `funding.deposit`. An existing account is never topped up.
+    Without this setting, `funding.deposit` pays for the account.
+    """
     per_day: Wei | None = None
     """The most that the account pays per day (UTC). Initially a tenth of the deposit, or all of it for renewals. A
     schedule gets at least enough for a busy day.
@@ -53,8 +68,18 @@ class GasBudget(Budget):
 
 
 class FundingConfig(StrictModel):
-    """The accounts from which the creator pays for running the project."""
+    """What the creator pays for running the project. Most projects need only `deposit` and `per_day`."""
 
+    deposit: Wei | None = None
+    """The ether that pays for the project on the source chain, such as 1 ether. It is paid once, into the creator's
+    balance in the fee vault. If the project has feeds there, their gas deposit gets three quarters.
+    """
+    per_day: DailyBudget | None = None
+    """The most that the project spends per day (UTC) on the source chain, of which feeds get half. Publishing never
+    lowers the budget of a balance or gas deposit. Initially the budget that `hourglass workflow validate` advises.
+    """
+    chains: dict[int, ChainFunding] = Field(default={})
+    """The deposit and daily budget on each destination chain, by chain ID."""
     gas: GasBudget | None = None
     """The gas deposit on each chain where the project has a stream's feed or a cross-chain consumer. It covers them."""
     gas_by_chain: dict[int, GasBudget] = Field(default={})
@@ -63,3 +88,25 @@ class FundingConfig(StrictModel):
     """The account that replaces a stream whose operator table a chain rejects."""
     schedules: Budget | None = None
     """The budget of each schedule that the workflows' code declares. A new schedule starts its stream at once."""
+
+    def gas_on(self, chain_id: int) -> GasBudget | None:
+        """Return the settings of a chain's gas deposit, as the file states them."""
+        return self.gas_by_chain.get(chain_id, self.gas)
+
+    @model_validator(mode="after")
+    def _check_deposits(self) -> Self:
+        if self.deposit is not None:
+            return self
+        if self.per_day is not None:
+            raise ValueError("`per_day` needs a `deposit` beside it, such as 1 ether")
+        accounts: dict[str, Budget | None] = {"schedules": self.schedules, "renewals": self.renewals}
+        accounts |= {} if self.chains else {"gas": self.gas}
+        accounts |= {
+            f"gas_by_chain.{key}": gas for key, gas in self.gas_by_chain.items() if key not in self.chains
+        }
+        for name, account in accounts.items():
+            if account is not None and "deposit" not in account.model_fields_set:
+                raise ValueError(
+                    f"`{name}` has no deposit: set `funding.deposit`, or `funding.{name}.deposit`"
+                )
+        return self

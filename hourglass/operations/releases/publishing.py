@@ -25,6 +25,7 @@ from hourglass.extensions.delivery.contracts.consumers import deliveries_client_
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.declared.project import Confirm, Declarations
+from hourglass.operations.declared.split import has_own_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.settings import load_project
@@ -94,8 +95,9 @@ async def publish_project(
     """
     payer = replace(payer, project=folder)
     check_mirrors(mirrors)
-    declares_schedules = load_project(folder).funding.schedules is not None
-    if declares_schedules and deposit is not None:
+    funding = load_project(folder).funding
+    declares_schedules = funding.schedules is not None or funding.deposit is not None
+    if has_own_deposit(funding.schedules) and deposit is not None:
         raise invalid_config_error(
             "hourglass.yaml has `funding.schedules`, which replaces --deposit: remove one of them."
         )
@@ -148,8 +150,12 @@ async def publish_project(
             force=options.force,
         )
         await announce_restarts(payer, definition)
+    own_deposits = {}
+    if funding.deposit is not None and limits is not None:
+        own_deposits = {"schedules": limits[1]} | ({"renewals": renewal_wei} if renewal_wei else {})
+        limits = None
     declarations = Declarations(
-        payer, folder, workflows, definitions, options.max_fee, confirm, options.force
+        payer, folder, workflows, definitions, options.max_fee, confirm, options.force, own_deposits
     )
     switch.declared, definitions = await declarations.review()
     if (waiver := find_waiver(payer.chain.chain_id)) is not None:

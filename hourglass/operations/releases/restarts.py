@@ -17,7 +17,7 @@ from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, ScheduleView
 from hourglass.operations.cancelling import cancel
-from hourglass.operations.fees import check_fee_limit
+from hourglass.operations.fees import plan_start_payment
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.waiting import RestartPlan, is_waiting, plan_restarts, show_plans
 from hourglass.operations.running_executions import is_running
@@ -114,9 +114,8 @@ class Restarter:
         await require_valid_tables(chain, latest)
         price = None
         if (vault := await FeeVault.find(chain)) is not None:
-            phases = len(latest.definition.phases)
-            price = await vault.quote(latest.workflow_id, execution.initiator, execution.payload, phases)
-            await check_fee_limit(chain, price, self.max_fee)
+            start = latest, execution.initiator, execution.payload, self.max_fee
+            price = (await plan_start_payment(chain, vault, *start)).price
         if plan.schedule is not None:
             call = EvmSchedules.build_owner_call(plan.schedule.address, "startNow")
             await chain.estimate_gas(call, self.payer.address)

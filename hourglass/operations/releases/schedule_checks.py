@@ -66,7 +66,10 @@ async def check_schedules(
             and not creates_declared
             and (not active or await creator.count_missing(declared, active))
         ):
-            payer.progress.note(f"→ {name} declares schedules. To create them, publish with --deposit ETHER.")
+            payer.progress.note(
+                f"→ {name} declares schedules. To create them, publish with --deposit ETHER, or declare "
+                "`funding.deposit`."
+            )
         views = [
             await account.schedules.view(overview.schedule, CHECKED_OCCURRENCES)
             for overview in active

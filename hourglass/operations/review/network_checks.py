@@ -7,11 +7,14 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.tokens import Currency, balance_of, build_approval_calls, read_currency
+from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
+from hourglass.chain.fees.terms import Terms
+from hourglass.chain.fees.tokens import ETHER, Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import NO_WORKFLOW
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
+from hourglass.chain.transactions.pricing import FeeQuote
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices_or_default
 from hourglass.errors import ChainError, RevertedError
@@ -42,6 +45,8 @@ class Prices:
     execute: int
     phase_fee: int = 0
     stream_rate: StreamRate | None = None
+    terms: Terms | None = None
+    """Set if the vault charges gas at cost. `execute` then includes a deposit for gas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +77,10 @@ class RegistrationReview:
     costs: Costs
     tariff: Tariff | None = None
     """The prices for estimating a month, or None if the fee vault's prices are unknown."""
+    gas_fees: FeeQuote | None = None
+    """The chain's gas fees, if the vault charges gas at cost."""
+    account: PayerAccount | None = None
+    """The creator's balance and budget in such a vault."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,12 +138,19 @@ class PlannedRegistration:
             ecdsa_signers = len(table.operators) if isinstance(table, EcdsaOperatorTable) else 0
             gas.append(submission_gas(prices, starts, settles, ecdsa_signers))
         tariff = Tariff(prices, has_vault=False) if vault is None else None
-        if costs.prices is not None:
-            tariff = Tariff(
-                prices, costs.prices.execute > 0, costs.prices.phase_fee, costs.prices.stream_rate
+        at_cost, gas_fees, account = await AtCostVault.current(self.chain), None, None
+        if (quoted := costs.prices) is not None:
+            has_vault = quoted.execute > 0
+            tariff = Tariff(prices, has_vault, quoted.phase_fee, quoted.stream_rate, quoted.terms)
+        if at_cost is not None:
+            tariff, gas_fees = (
+                tariff or Tariff.at_cost(await at_cost.terms(), prices),
+                await self.chain.fees(),
             )
+            account = None if self.creator is None else await at_cost.account(self.creator)
+        delivery_gas = DELIVER.gas_at_prices(prices)
         return RegistrationReview(
-            tuple(findings), sets, tuple(gas), DELIVER.gas_at_prices(prices), costs, tariff
+            tuple(findings), sets, tuple(gas), delivery_gas, costs, tariff, gas_fees, account
         )
 
     async def find_lasting_error(self, creator: Address) -> Finding | None:
@@ -197,6 +213,7 @@ class _Simulation:
         except RevertedError as error:
             return (_revert_finding("The fee vault's price", error),), Costs()
         register_wei, execute_wei, approval_calls = 0, 0, tuple[Call, ...]()
+        lacks_start_fee = False
         if self.vault is not None and prices is not None:
             total, currency = prices.register + prices.execute, prices.currency
             if currency.token is None:
@@ -206,7 +223,10 @@ class _Simulation:
                     chain, currency.token, self.creator, self.vault.address, total
                 )
             balance = await balance_of(chain, currency.token, self.creator)
-            if balance < total:
+            # A balance in the vault can pay for the executions, so the wallet need not cover a start.
+            if prices.terms is not None and prices.register <= balance < total:
+                lacks_start_fee = True
+            elif balance < total:
                 text = (
                     f"{self.creator} has {currency.format_amount(balance)}, but the fees are "
                     f"{currency.format_amount(total)}."
@@ -216,7 +236,7 @@ class _Simulation:
         execute = ExecuteWorkflow(workflow, EMPTY_PAYLOAD, execute_wei)
         hashes, consumers = await self._hash_only_calls(workflow), self._consumer_calls(workflow)
         calls = (*approval_calls, register, *hashes, *consumers, execute)
-        outcomes = await simulate(chain, calls, self.creator)
+        outcomes = None if lacks_start_fee else await simulate(chain, calls, self.creator)
         if outcomes is None:
             return await self._estimate_costs(register, len(hashes), len(consumers), prices)
         registered, *others, executed = outcomes[len(approval_calls) :]
@@ -264,11 +284,16 @@ class _Simulation:
     async def _read_prices(self, workflow: WorkflowId) -> Prices | None:
         if self.vault is None:
             return None
-        schedule = await self.vault.fee_schedule()
         phases = len(self.registration.definition.phases)
         quoted = await self.vault.quote(workflow, self.creator, EMPTY_PAYLOAD, phases)
-        currency = await read_currency(self.registration.chain, schedule.token)
         # The vault cannot price the streams of a version that is not registered yet.
+        if (at_cost := await AtCostVault.at(self.registration.chain, self.vault.address)) is not None:
+            terms = await at_cost.terms()
+            ticks = terms.most_fees(self.registration.definition) - terms.phase_fee * phases
+            phase_fee = quoted.amount // phases - terms.gas_deposit
+            return Prices(ETHER, terms.workflow_fee, quoted.amount + ticks, phase_fee, terms=terms)
+        schedule = await self.vault.fee_schedule()
+        currency = await read_currency(self.registration.chain, schedule.token)
         meter = await StreamMeter.of_vault(self.vault)
         rate = None if meter is None else await meter.rate(schedule.token)
         deposit = 0 if rate is None else rate.deposit_for(self.registration.definition)

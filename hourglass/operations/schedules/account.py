@@ -10,10 +10,14 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.operations.pay.credit import find_vaults, read_credits
+from hourglass.operations.pay.schedule_refunds import collect_schedule_refund
 from hourglass.operations.payer import Payer
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId
+
+WITHDRAW_ALL = 2**256 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +71,18 @@ class ScheduleAccount(Payer):
                 schedules = EvmSchedules(self.chain, address)
                 found += (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
         return [overview for overview in found if overview.owner == self.address and overview.balance_wei]
+
+
+async def return_deposit(payer: Payer, account: Address) -> None:
+    """Withdraw the ether of a schedule or renewal account, with its refunds in replaced vaults. Raises ChainError."""
+    current = await FeeVault.find(payer.chain)
+    replaced = [
+        each for each in await find_vaults(payer.chain) if not current or each.address != current.address
+    ]
+    for credit in await read_credits(replaced, account):
+        if credit.token is None:
+            await collect_schedule_refund(payer, credit)
+    await payer.send(EvmSchedules.build_owner_call(account, "withdraw", WITHDRAW_ALL))
 
 
 async def open_schedule_account(payer: Payer) -> ScheduleAccount:

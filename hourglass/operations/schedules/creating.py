@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
@@ -28,6 +29,8 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import AFTER_ADVICE
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
+from hourglass.operations.review.forecast import Service
+from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.funding import (
     describe_allowance,
@@ -36,6 +39,14 @@ from hourglass.operations.schedules.funding import (
     warn_about_funding,
 )
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
+from hourglass.operations.schedules.sponsoring import (
+    NO_DAILY_LIMIT,
+    can_sponsor_new,
+    find_budgeted_vault,
+    is_meant_for_sponsorship,
+    lacks_allowance,
+    sponsor,
+)
 from hourglass.operations.schedules.upstream import choose_upstream_trust, find_overlapping_schedules
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
@@ -70,6 +81,11 @@ class WorkflowStartRules:
 
     def __len__(self) -> int:
         return len(self.times) + len(self.events) + len(self.results)
+
+    def distinct(self) -> "WorkflowStartRules":
+        """Return the rules without repetitions."""
+        times, events, results = map(dict.fromkeys, (self.times, self.events, self.results))
+        return WorkflowStartRules(tuple(times), tuple(events), tuple(results))
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +142,26 @@ class ScheduleCreator:
     """True if the user chose no daily limit, so that it may be fitted to the workflow."""
     is_declared: bool = False
     """True for `funding.schedules`, which pays once: a paused, ended or empty schedule is not created again."""
+    vault: AtCostVault | None = None
+    """The vault in which the account's balance pays for the schedules. A declared schedule's plan sponsors it."""
+
+    @classmethod
+    async def for_balance(
+        cls, account: ScheduleAccount, creator: Address, workflow: str, limits: SpendingLimits
+    ) -> "ScheduleCreator":
+        """Return a creator of schedules without deposits. Raises ConfigError if the account cannot sponsor them."""
+        if await AtCostVault.current(account.chain) is None:
+            problem = "The network has no fee vault with balances"
+        elif not await can_sponsor_new(account.schedules):
+            problem = "The network's `Schedules` is from an earlier release, and cannot use a balance"
+        elif (vault := await find_budgeted_vault(account)) is None:
+            problem = (
+                f"{account.address} has no daily budget in the fee vault. Set one with `hourglass fees deposit "
+                "ETHER --per-day ETHER`"
+            )
+        else:
+            return cls(account, creator, workflow, limits, 0, vault=vault)
+        raise invalid_config_error(f"{problem}. To give the schedule its own deposit, pass --deposit ETHER.")
 
     async def _latest_workflow(self) -> RegisteredWorkflow:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
@@ -158,9 +194,46 @@ class ScheduleCreator:
         )
         await self._check_funds(workflow, new, renewal_wei)
         created = [await self._create(plan) for plan in planned]
-        if starts.times or renewal_wei:
+        if self.vault is not None and not self.is_declared:
+            await self._sponsor(self.vault, workflow, starts, created)
+            created = [
+                replace(each, overview=await self._read_overview(each.address, plan.name))
+                for each, plan in zip(created, planned, strict=True)
+            ]
+        # A declared renewal account is sponsored only after the schedules exist.
+        if (starts.times and not (self.is_declared and self.vault is not None)) or renewal_wei:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
         return ScheduleCreation(tuple(created), renewal_wei)
+
+    async def _sponsor(
+        self,
+        vault: AtCostVault,
+        workflow: RegisteredWorkflow,
+        starts: WorkflowStartRules,
+        created: Sequence[CreatedSchedule],
+    ) -> None:
+        """Sponsor the schedules and the creator's deliveries, and report the forecast."""
+        account, definition = self.account, workflow.definition
+        spenders = [each.address for each in created]
+        deliveries = await open_deliveries(account.chain, account.network.chain)
+        if deliveries is not None and self.creator == account.address:
+            consumers = [
+                await deliveries.get_consumer(workflow.workflow_id, PhaseIndex(index))
+                for index, phase in enumerate(definition.phases)
+                if not phase.is_stream
+            ]
+            if any(consumers) and await lacks_allowance(vault, account.address, deliveries.address):
+                spenders.append(deliveries.address)
+        await sponsor(account, vault, spenders)
+        service = Service(definition, starts.times, len(starts.events) + len(starts.results))
+        payer = await vault.account(account.address)
+        review = FundingReview(await forecast_on_network(vault, [service]), payer.balance, payer.budget)
+        for line in (*review.lines(), *(f"! {finding.text}" for finding in review.findings())):
+            account.progress.note(line)
+
+    async def _read_overview(self, address: Address, name: str) -> ScheduleOverview:
+        overview = await self.account.schedules.get_overview(address)
+        return replace(overview, starts=name or overview.starts)
 
     async def fit_limits(self, workflow: RegisteredWorkflow, timing: Schedule | None) -> SpendingLimits:
         """Return one schedule's limits, with a default that covers a busy day. `timing` is None for events."""
@@ -289,12 +362,10 @@ class ScheduleCreator:
             )
         await self._authorize_starter(address)
         await allow_in_policies(self.account, await self._latest_workflow(), address)
-        overview = await schedules.get_overview(address)
+        overview = await self._read_overview(address, planned.name)
         if shortfall := await find_token_shortfall(self.account, overview):
             self.account.progress.note(shortfall)
-        return CreatedSchedule(
-            replace(overview, starts=planned.name or overview.starts), planned.existing is None
-        )
+        return CreatedSchedule(overview, planned.existing is None)
 
     async def _check_funds(
         self, workflow: RegisteredWorkflow, new: Sequence[_PlannedSchedule], renewal_wei: int
@@ -305,7 +376,7 @@ class ScheduleCreator:
         """
         chain, payer = self.account.chain, self.account.address
         total, balance = len(new) * self.deposit_wei, await chain.balance(payer)
-        if len(new) > 1:
+        if len(new) > 1 and total:
             self.account.progress.note(
                 f"{len(new)} schedules get {format_ether(self.deposit_wei)} each: {format_ether(total)}."
             )
@@ -314,7 +385,7 @@ class ScheduleCreator:
             detail = f"{payer} has {format_ether(balance)}, and the deposits are {format_ether(total)}."
             raise ConfigError(Reason.INSUFFICIENT_FUNDS, detail)
         # A declared schedule's warnings are part of its plan.
-        for plan in () if self.is_declared else new:
+        for plan in () if self.is_declared or self.vault is not None else new:
             limits = await self.fit_limits(workflow, plan.schedule)
             await warn_about_funding(self.account, workflow, payer, plan.schedule, limits, self.deposit_wei)
 
@@ -367,7 +438,12 @@ class ScheduleCreator:
         known = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
         identity = address, self.creator, self.workflow
         owned = [each for each in known if (each.owner, each.creator, each.workflow) == identity]
-        active = [overview for overview in owned if is_active(overview) and overview.can_pay]
+        # An interrupted command may not have sponsored its schedule yet.
+        active = [
+            overview
+            for overview in owned
+            if is_active(overview) and (overview.can_pay or is_meant_for_sponsorship(overview.limits))
+        ]
         idle = [overview for overview in reversed(owned) if self.is_declared and overview not in active]
         return *active, *idle
 
@@ -406,7 +482,8 @@ class ScheduleCreator:
 def note_daily_limits(payer: Payer, schedules: Sequence[CreatedSchedule]) -> None:
     """Report the daily limit of each new schedule, in ether and in starts."""
     for each in schedules:
-        if each.is_new and (limits := each.overview.limits) is not None:
+        limits = each.overview.limits
+        if each.is_new and limits is not None and not is_meant_for_sponsorship(limits):
             starts = each.overview.starts_per_day
             allowance = "" if starts is None else f", which allows {describe_allowance(starts)}"
             payer.progress.note(
@@ -428,3 +505,11 @@ def parse_limits(
         deposit_wei // DEFAULT_DEPOSIT_DAYS if per_day is None else ETHER.parse_amount(per_day, "--per-day")
     )
     return SpendingLimits(per_day_wei, to_wei(price, GWEI_DECIMALS)), deposit_wei, per_day is None
+
+
+def parse_sponsored_limits(
+    network: NetworkConfig, per_day: str | None = None, max_gas_price_gwei: float | None = None
+) -> SpendingLimits:
+    """Return the limits of an account without a deposit. Raises ConfigError(INVALID_CONFIG)."""
+    limits, _, is_default = parse_limits(network, "0", per_day, max_gas_price_gwei)
+    return replace(limits, per_day_wei=NO_DAILY_LIMIT) if is_default else limits

@@ -1,8 +1,10 @@
 """Warns if a schedule's deposit or spending limits are too low, before the user pays."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import format_gwei
@@ -89,8 +91,12 @@ async def quote_ether_fee(
         return 0  # A pricer may reject this account but accept the schedule.
     if price.token is not None:
         return 0
+    if await chain.workflow(workflow.workflow_id) is not None:
+        return price.amount
     # The vault cannot price the streams of a version that is not registered yet.
-    if await chain.workflow(workflow.workflow_id) is None and (meter := await StreamMeter.of_vault(vault)):
+    if (at_cost := await AtCostVault.at(chain, vault.address)) is not None:
+        return price.amount + replace(await at_cost.terms(), phase_fee=0).most_fees(workflow.definition)
+    if meter := await StreamMeter.of_vault(vault):
         return price.amount + (await meter.rate(None)).deposit_for(workflow.definition)
     return price.amount
 
@@ -134,7 +140,14 @@ async def warn_about_new_limits(
     """Report funding warnings for an existing schedule, assuming the given new limits."""
     overview = await account.schedules.get_overview(schedule_address)
     workflow = await account.chain.latest_workflow(overview.creator, overview.workflow)
-    if workflow is not None and limits.runs:
+    if overview.sponsor is not None:
+        if limits.per_day_wei != (overview.limits and overview.limits.per_day_wei):
+            account.progress.note(
+                "The owner's balance pays for this schedule, so its own daily limit counts only the gas of its starts. "
+                f"The balance's daily budget of {format_ether(overview.sponsor.budget)} limits everything. To change "
+                "that, run `hourglass fees deposit 0 --per-day ETHER`."
+            )
+    elif workflow is not None and limits.runs:
         terms = None if overview.is_for_events else (await account.schedules.view(schedule_address)).schedule
         await warn_about_funding(account, workflow, schedule_address, terms, limits, overview.balance_wei)
 
@@ -145,6 +158,13 @@ async def warn_about_used_limit(account: ScheduleAccount, address: Address) -> N
         return  # A renewal account takes deposits too.
     overview = await account.schedules.get_overview(address)
     usage, start_wei = overview.usage, overview.start_wei
+    if overview.sponsor is not None:
+        if overview.obstacle:
+            account.progress.note(
+                f"! The schedule still cannot start: {overview.obstacle} To add ether or raise the daily budget, its "
+                "owner runs `hourglass fees deposit ETHER --per-day ETHER`."
+            )
+        return
     if usage is None or start_wei is None:
         return
     if overview.spent_today_wei + start_wei > usage.per_day_wei:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.errors import ConfigError, RevertedError
@@ -22,7 +23,14 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies, explain_unlisted_starter
 from hourglass.operations.progress import Progress
 from hourglass.operations.schedules.funding import explain_missing_tokens
+from hourglass.operations.schedules.sponsoring import (
+    NO_DAILY_LIMIT,
+    can_be_sponsored,
+    find_budgeted_vault,
+    sponsor,
+)
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.watching import acts_on_alarms
@@ -48,10 +56,35 @@ async def fund_renewals(
     network_price_wei = int(payer.network.chain.max_fee_gwei * WEI_PER_GWEI)
     current = SpendingLimits(0, network_price_wei) if account is None else account.limits
     limits = SpendingLimits(
-        current.per_day_wei + deposit_wei if per_day_wei is None else per_day_wei,
+        _grow_limit(account, current, deposit_wei) if per_day_wei is None else per_day_wei,
         current.max_gas_price_wei if max_gas_price_wei is None else max_gas_price_wei,
     )
     return await _set_up_account(payer, deposit_wei, limits)
+
+
+async def sponsor_renewals(
+    payer: Payer, *, per_day_wei: int | None = None, max_gas_price_wei: int | None = None
+) -> RenewalAccount:
+    """Create or revive the payer's renewal account without a deposit, and let the payer's balance pay for it.
+
+    Raises ConfigError if the payer has no budget in the fee vault or the account cannot be sponsored.
+    """
+    account = await require_renewals(payer.chain, payer.network).account_of(payer.address)
+    vault = await find_budgeted_vault(payer)
+    if vault is None or (account is not None and not await can_be_sponsored(payer.chain, account.address)):
+        raise invalid_config_error(
+            f"{payer.address} has no renewal account that a balance can pay for: create one with --deposit ETHER."
+        )
+    per_day_wei = NO_DAILY_LIMIT if per_day_wei is None else per_day_wei
+    account = await fund_renewals(payer, 0, per_day_wei=per_day_wei, max_gas_price_wei=max_gas_price_wei)
+    await sponsor(payer, vault, [account.address])
+    return replace(account, sponsor=await vault.account(payer.address))
+
+
+def _grow_limit(account: RenewalAccount | None, limits: SpendingLimits, deposit_wei: int) -> int:
+    if account is not None and account.sponsor is not None:
+        return limits.per_day_wei
+    return deposit_wei + (0 if limits.per_day_wei == NO_DAILY_LIMIT and deposit_wei else limits.per_day_wei)
 
 
 async def _set_up_account(payer: Payer, deposit_wei: int, limits: SpendingLimits) -> RenewalAccount:
@@ -68,6 +101,9 @@ async def _set_up_account(payer: Payer, deposit_wei: int, limits: SpendingLimits
         await payer.send(renewals.build_create_call(limits, deposit_wei))
         account = await renewals.account_of(payer.address)
         assert account is not None, "the call has created it"
+    elif deposit_wei and account.sponsor is not None and (vault := await AtCostVault.current(payer.chain)):
+        await payer.send(vault.build_deposit_call(deposit_wei, payer.address))
+        account = replace(account, sponsor=await vault.account(payer.address))
     elif deposit_wei:
         await payer.send(CallContract(account.address, b"", deposit_wei))
         account = replace(account, balance_wei=account.balance_wei + deposit_wei)
@@ -90,7 +126,7 @@ async def cover_scheduled_streams(
         account = await require_renewals(payer.chain, payer.network).account_of(payer.address)
         limits = SpendingLimits(0, gas_price_wei) if account is None else account.limits
         # A disabled table affects all streams on the same day.
-        limits = replace(limits, per_day_wei=limits.per_day_wei + deposit_wei)
+        limits = replace(limits, per_day_wei=_grow_limit(account, limits, deposit_wei))
         account = await _set_up_account(payer, deposit_wei, limits)
         payer.progress.note(f"The renewal account {account.address} gets {format_ether(deposit_wei)}.")
         await allow_in_policies(payer, workflow, account.address)
@@ -124,6 +160,8 @@ async def explain_missing_cover(
         obstacle = await _explain_missing_restart(chain, network, creator, definition.name)
         return obstacle and f"{gap}, because {obstacle}."
     command = f"`hourglass schedule renewals {definition.name} --deposit ETHER`"
+    if (vault := await AtCostVault.current(chain)) is not None and (await vault.account(creator)).budget:
+        command = f"`hourglass schedule renewals {definition.name}`"
     if not definition.has_only_streams:
         return f"{gap}, because it would repeat the other phases. Move the streams to their own workflow."
     if (renewals := open_renewals(chain, network.chain)) is None:
@@ -170,6 +208,8 @@ async def _explain_shortfall(
     if price_wei > limits.max_gas_price_wei:
         limit = format_gwei(limits.max_gas_price_wei)
         return f"pays at most {limit} for gas. Raise --max-gas-price with `hourglass schedule renewals`"
+    if account.sponsor is not None:
+        return await _explain_low_balance(chain, account, workflow, fees.base_fee_wei)
     cost_wei = RENEWAL_GAS * price_wei
     if vault is not None and workflow is not None:
         try:
@@ -185,4 +225,17 @@ async def _explain_shortfall(
     if (available_wei := min(account.balance_wei, limits.per_day_wei)) < cost_wei:
         costs = f"{format_ether(available_wei)} a day, and a start costs about {format_ether(cost_wei)}"
         return f"may spend {costs}. Raise its deposit or --per-day with `hourglass schedule renewals`"
+    return ""
+
+
+async def _explain_low_balance(
+    chain: EvmChain, account: RenewalAccount, workflow: RegisteredWorkflow | None, base_fee_wei: int
+) -> str:
+    if workflow is None or (vault := await AtCostVault.current(chain)) is None:
+        return ""
+    start = workflow.workflow_id, account.address, b"", len(workflow.definition.phases)
+    try:
+        await vault.check_start(workflow.creator, *start, base_fee_wei)
+    except RevertedError as error:
+        return f"cannot start it from its owner's balance: {error.detail.removesuffix('.')}"
     return ""

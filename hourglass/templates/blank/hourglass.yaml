@@ -16,9 +16,11 @@ contracts: {}
   # and the seconds from the phase's start in which its result must arrive.
   # Till: [Till, [$deliveries, $creator, service-name, $Policy, 0, $no_payload, 3600]]
 
-# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# On a real network, uncomment `funding`. `hourglass release publish` pays the deposit once, and `hourglass fees deposit` tops it up.
+# Gas is charged at cost, and the rest stays yours. `hourglass workflow validate` says how long the deposit lasts.
 # funding:
-#   schedules: {deposit: 10 ether} # pays for the executions, up to a daily limit that per_day changes
+#   deposit: 1 ether
+#   per_day: 0.5 ether # a limit that allows for a busy day, or for gas at 100 gwei
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

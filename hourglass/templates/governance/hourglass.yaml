@@ -22,9 +22,11 @@ stand_ins:
   Token: [Coin, $creator]
   Protocol: [Coin, $creator]
 
-# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# On a real network, uncomment `funding`. `hourglass release publish` pays the deposit once, and `hourglass fees deposit` tops it up.
+# Gas is charged at cost, and the rest stays yours. `hourglass workflow validate` says how long the deposit lasts.
 # funding:
-#   schedules: {deposit: 10 ether} # pays for the executions, up to a daily limit that per_day changes
+#   deposit: 1.5 ether
+#   per_day: 2 ether # a limit that allows for a busy day, or for gas at 100 gwei
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

@@ -45,11 +45,12 @@ contracts:
 release:
   exclude: [web] # operators do not need the page
 
-# On a real network, `hourglass release publish` pays each of these deposits once. Uncomment them, and omit its --deposit.
+# On a real network, uncomment `funding`. `hourglass release publish` pays the deposit once, and `hourglass fees deposit` tops it up.
+# Gas is charged at cost, and the rest stays yours. `hourglass workflow validate` says how long the deposit lasts.
 # funding:
-#   gas: {deposit: 5 ether, per_day: 1 ether, max_gas_price: 250 gwei, interval_s: 12} # reimburses Feed's updates; 2 ether are kept for crashes
-#   renewals: {deposit: 0.5 ether} # restarts the stream if a chain rejects its operator table
-#   schedules: {deposit: 5 ether} # pays for the executions, up to a daily limit that per_day changes
+#   deposit: 5 ether # three quarters pay for Feed's updates, and half of those are kept for crashes
+#   per_day: 2 ether # a limit that allows for a busy day, or for gas at 100 gwei
+#   gas: {interval_s: 12} # the least time between Feed's paid updates
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

@@ -1,10 +1,13 @@
 """The estimate of a month counts the executions that a schedule really starts, and warns only about idle ones."""
 
+from dataclasses import astuple
 from typing import Any
 
 import pytest
 
 from hourglass import Context, Workflow, found, price_above
+from hourglass.avs.config import FeesConfig
+from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.extensions.fees.earlier.measured_gas import SETTLEMENT
 from hourglass.extensions.fees.earlier.meter import StreamRate
@@ -17,6 +20,7 @@ from hourglass.operations.review.monthly_costs import (
     warn_about_idle_runs,
 )
 from hourglass.project.workflow_files import load_workflow
+from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 QUORUM: dict[str, Any] = {"operator_set": 1, "threshold": "66.67%"}
 CONSUMER = "0x" + "11" * 20
@@ -128,3 +132,8 @@ def test_no_template_gets_the_warning(template: str) -> None:
     workflow = load_workflow(str(TEMPLATES / template / "workflow.py"))
     month = estimate_month(workflow.compile(), workflow.schedules, ASSUMED_TARIFF)
     assert list(warn_about_idle_runs(workflow, month)) == []
+
+
+def test_the_assumed_tariff_has_the_prices_of_a_new_avs() -> None:
+    terms = FeesConfig.model_validate(DEFAULT_FEES).terms(ZERO_ADDRESS)
+    assert astuple(ASSUMED_TARIFF.terms)[:4] == astuple(terms)[:4]

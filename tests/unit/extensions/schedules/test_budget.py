@@ -1,13 +1,11 @@
-"""Each template's suggested funding fits the default fees, and its forecast warns in time."""
+"""A schedule's default limit fits an earlier vault's default fees, and its forecast warns in time."""
 
 import sys
 from dataclasses import dataclass, replace
 
 import pytest
-import yaml
-from guides import uncomment_funding
 
-from hourglass.devtools.bench.template_service import FEES, GWEI
+from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.budget import (
     START_GAS,
     Funding,
@@ -18,14 +16,16 @@ from hourglass.extensions.schedules.contracts.budget import (
     starts_on_demand,
 )
 from hourglass.extensions.schedules.contracts.status import LOW_DEPOSIT_WARNING_S
-from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.schedules import DAY_S, RecentSpending
 from hourglass.workflow.watching import acts_on_alarms
 
 NOW = 20_000 * DAY_S
-RATE = FEES.stream_rate
+GWEI, PHASE_FEE_WEI = 10**9, 5 * 10**16
+RATE = StreamRate(per_second=10**10, gas_allowance=2 * 10**16, per_tick=99 * 10**10)
+DEPOSITS_ETHER = {"price-oracle": 5, "yield": 6}
+"""The deposits that the templates of release 0.7.0 suggest, if not 10 ether."""
 
 
 @dataclass
@@ -48,14 +48,13 @@ class Service:
 def service(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Service:
     monkeypatch.setattr(sys, "path", list(sys.path))
     folder = TEMPLATES / request.param
-    project = yaml.safe_load(uncomment_funding((folder / "hourglass.yaml").read_text("utf-8")))
-    budget = FundingConfig.model_validate(project["funding"]).schedules
+    deposit_wei = DEPOSITS_ETHER.get(request.param, 10) * 10**18
     workflow = load_workflow(str(folder / "workflow.py"))
     definition, timing = workflow.compile(), next(iter(workflow.schedules), None)
-    fee_wei = FEES.phase_fee * len(definition.phases) + RATE.deposit_for(definition)
-    limit_wei = budget.per_day or default_daily_limit(definition, timing, budget.deposit, fee_wei, GWEI)
+    fee_wei = PHASE_FEE_WEI * len(definition.phases) + RATE.deposit_for(definition)
+    limit_wei = default_daily_limit(definition, timing, deposit_wei, fee_wei, GWEI)
     usage = Usage(NOW, timing, RecentSpending(), limit_wei, GWEI)
-    return Service(budget.deposit, usage, Funding(definition, fee_wei, RATE))
+    return Service(deposit_wei, usage, Funding(definition, fee_wei, RATE))
 
 
 def test_a_busy_day_with_four_hours_at_200_gwei_fits_without_any_refund(service: Service) -> None:

@@ -1,0 +1,37 @@
+"""Forecasts a workflow's spending for `workflow validate`, with the amounts that its project or its creator has."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.operations.declared.split import Needs, find_shares, split_funding
+from hourglass.operations.project.funding_settings import FundingConfig
+from hourglass.operations.project.settings import find_project, load_project
+from hourglass.operations.review.forecast import Forecast
+from hourglass.operations.review.funding_review import FundingReview
+
+
+def review_funding(
+    spec: str, found: Forecast, chain_id: int, account: PayerAccount | None
+) -> FundingReview | None:
+    """Return the forecast with its amounts, or None if the project gives its schedules deposits of their own.
+
+    An account that has a budget counts with its balance. Raises ConfigError if the project file is invalid.
+    """
+    funding = _load_funding(spec)
+    needs = Needs(schedules=1, feeds=bool(found.feed_update))
+    shares, _ = find_shares(funding, needs, chain_id)
+    if not shares.balance:
+        return None
+    review = FundingReview(found, is_split=bool(shares.gas))
+    if (declared := split_funding(funding, needs, chain_id).balance) is not None:
+        review = replace(review, balance=declared.deposit, budget=declared.per_day)
+    if account is not None and account.budget:
+        review = replace(review, balance=account.balance, budget=max(account.budget, review.budget or 0))
+    return review
+
+
+def _load_funding(spec: str) -> FundingConfig:
+    file = Path(spec.partition(":")[0])
+    folder = find_project(file.resolve() if file.is_file() else None)
+    return FundingConfig() if folder is None else load_project(folder).funding

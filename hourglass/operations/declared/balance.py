@@ -1,0 +1,186 @@
+"""Plans the creator's balance in the fee vault: its deposit, its daily budget and the contracts that may spend it."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.pay.credit import find_vaults
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.funding_settings import Budget
+from hourglass.operations.review.funding_review import FundingReview
+from hourglass.operations.schedules.account import return_deposit
+from hourglass.operations.schedules.sponsoring import end_sponsorship, has_emitted, lacks_allowance, sponsor
+from hourglass.workflow.identifiers import Address
+
+DUST_WEI = 10**15
+"""A sponsored account's own ether is returned only above this amount, because anyone can send it some."""
+
+
+@dataclass(slots=True)
+class BalancePlanner:
+    """Collects the contracts that a balance in an `AtCostVault` must sponsor, and then plans the balance."""
+
+    plan: Plan
+    payer: Payer
+    vault: AtCostVault
+    budget: Budget
+    later: list[Step] = field(default_factory=list)
+    """The steps that need the sponsorship."""
+    _first_step: int = field(init=False)
+    _spenders: list[tuple[str, Callable[[], Address | None]]] = field(default_factory=list)
+    _has_schedules: bool = False
+    _sponsors_a_schedule: bool = False
+    _adds_a_schedule: bool = False
+
+    def __post_init__(self) -> None:
+        self._first_step = len(self.plan.steps)
+
+    def add_new(self, label: str, address: Callable[[], Address | None], is_schedule: bool = True) -> None:
+        """Sponsor an account that an earlier step creates."""
+        self._spenders.append((label, address))
+        self._has_schedules |= is_schedule
+        self._adds_a_schedule |= is_schedule
+
+    async def add_existing(
+        self, label: str, address: Address, balance_wei: int, has_ended: bool, is_schedule: bool = True
+    ) -> bool:
+        """Sponsor an account, or end its sponsorship if it has ended. Return True if it becomes sponsored."""
+        payer, chain_id = self.payer, self.payer.chain.chain_id
+        is_sponsored = await self.vault.sponsors(payer.address, address)
+        self._has_schedules |= is_schedule
+        self._sponsors_a_schedule |= is_schedule and is_sponsored
+        if has_ended:
+            if is_sponsored:
+                text = f"Stop sponsoring {label} {address}, which has ended."
+                self.later.append(Step(chain_id, text, partial(end_sponsorship, payer, address)))
+            return False
+        if not is_sponsored:
+            self.add_new(f"{label} {address}", lambda: address, is_schedule)
+        if balance_wei > DUST_WEI:
+            text = f"Return the deposit of {label} {address} to {payer.address}, because the balance pays for it."
+            self.later.append(Step(chain_id, text, partial(return_deposit, payer, address)))
+        return not is_sponsored
+
+    async def add_steps(
+        self, deliveries: Address | None, review: FundingReview, pays_executions: bool
+    ) -> None:
+        """Add the payment before the collected accounts' steps, and the sponsorship after them. Raises ChainError.
+
+        `deliveries` is the Deliveries contract, if the project has results to deliver.
+        """
+        plan, owner = self.plan, self.payer.address
+        account = await self.vault.account(owner)
+        if deliveries is not None and (
+            await lacks_allowance(self.vault, owner, deliveries)
+            # The registration may sponsor the deliveries, which must not change the step that was confirmed.
+            or (self._spenders and await self.vault.sponsors(owner, deliveries))
+        ):
+            self._spenders.append((f"the deliveries of results by {deliveries}", lambda: deliveries))
+        # A sponsored schedule records that this project's deposit was paid. Until then the project spends nothing,
+        # so the balance shows what an interrupted run has paid.
+        if self._has_schedules:
+            is_new = self._adds_a_schedule and not self._sponsors_a_schedule
+        else:
+            is_new = not account.budget and not await has_emitted(self.vault, "BudgetSet", owner)
+        wei = max(0, self.budget.deposit - account.balance) if is_new else 0
+        per_day = self._choose_budget(account.budget, review.forecast.advised_budget, is_new)
+        if wei or per_day != account.budget:
+            plan.steps.insert(self._first_step, self._payment_step(wei, per_day, account.budget))
+        if is_new and not account.budget:
+            await self._note_earlier_credits()
+        if self._spenders:
+            labels = "; ".join(label for label, _ in self._spenders)
+            text = f"Let the balance pay, within its budget, for {labels}."
+            plan.steps.append(Step(self.payer.chain.chain_id, text, self._sponsor))
+        plan.steps += self.later
+        if pays_executions:
+            plan.funding = replace(review, balance=account.balance + wei, budget=per_day)
+
+    def _choose_budget(self, current: int, advised: int, is_new: bool) -> int:
+        """Return the budget. It is never lowered, because the account's other projects may need it."""
+        declared = self.budget.per_day
+        if not current and not is_new:
+            self.plan.notes.append(
+                "! The balance has no daily budget, so it pays for nothing. To continue, run `hourglass fees deposit 0 "
+                "--per-day ETHER`."
+            )
+            return 0
+        if declared is None:
+            return max(current, advised) if is_new else current
+        if declared < current:
+            self.plan.notes.append(
+                f"The balance keeps its daily budget of {ETHER.format_amount(current)}, although this project needs "
+                f"only {ETHER.format_amount(declared)}, because all projects of {self.payer.address} share it. To "
+                "lower it, run `hourglass fees deposit 0 --per-day ETHER`."
+            )
+        return max(current, declared)
+
+    def _payment_step(self, wei: int, per_day: int, current: int) -> Step:
+        payer, vault = self.payer, self.vault
+
+        async def pay() -> None:
+            # The plan did not see a payment that an interrupted run left pending.
+            await payer.sender.finish_previous_run()
+            account = await vault.account(payer.address)
+            unpaid_wei = min(wei, max(0, self.budget.deposit - account.balance))
+            if unpaid_wei or account.budget < per_day:
+                await payer.send(vault.build_set_budget_call(max(per_day, account.budget), unpaid_wei))
+
+        parts = []
+        if wei:
+            whole = (
+                ""
+                if wei == self.budget.deposit
+                else f", to bring it to {ETHER.format_amount(self.budget.deposit)}"
+            )
+            parts.append(f"Pay {ETHER.format_amount(wei)} into the balance in the fee vault{whole}, once.")
+        if per_day != current:
+            before = f", instead of {ETHER.format_amount(current)}" if current else ""
+            parts.append(f"Let the balance pay {ETHER.format_amount(per_day)} a day{before}.")
+        return Step(payer.chain.chain_id, " ".join(parts), pay, wei)
+
+    async def _sponsor(self) -> None:
+        await sponsor(self.payer, self.vault, [each for _, find in self._spenders if (each := find())])
+
+    async def _note_earlier_credits(self) -> None:
+        for vault in await find_vaults(self.payer.chain):
+            if vault.address != self.vault.address and (wei := await vault.credit(None, self.payer.address)):
+                self.plan.notes.append(
+                    f"The replaced fee vault still holds {ETHER.format_amount(wei)} of {self.payer.address}. To get "
+                    f"it back, run `hourglass fees withdraw --vault {vault.address}`."
+                )
+
+
+async def plan_delivery_credit(
+    plan: Plan, payer: Payer, vault: FeeVault, budget: Budget, deliveries: Address
+) -> None:
+    """Add the steps by which a vault without budgets reimburses deliveries. Raises ChainError."""
+    chain_id, owner = payer.chain.chain_id, payer.address
+    allowance = await vault.allowance(owner, deliveries)
+    current = 0 if allowance is None else allowance.per_day
+
+    async def find_unpaid_wei() -> int:
+        # The allowance records that the deposit was paid.
+        return 0 if current else max(0, budget.deposit - await vault.credit(None, owner))
+
+    async def pay() -> None:
+        await payer.sender.finish_previous_run()
+        if unpaid_wei := min(wei, await find_unpaid_wei()):
+            await payer.send(vault.build_deposit_call(unpaid_wei, owner))
+
+    if wei := await find_unpaid_wei():
+        text = f"Pay {ETHER.format_amount(wei)} into the fee vault for deliveries, once."
+        plan.steps.append(Step(chain_id, text, pay, wei))
+    per_day = (
+        (current or budget.deposit // DEFAULT_DEPOSIT_DAYS) if budget.per_day is None else budget.per_day
+    )
+    if per_day > current:
+        text = f"Let the deliveries of results cost {ETHER.format_amount(per_day)} a day."
+        plan.steps.append(
+            Step(chain_id, text, partial(payer.send, vault.build_allow_call(deliveries, per_day)))
+        )

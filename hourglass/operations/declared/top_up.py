@@ -1,0 +1,195 @@
+"""Tops up the accounts among which a project's `funding.deposit` was split, and changes their daily limits."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.gas_deposits import GasDeposits
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.extensions.schedules.contracts.renewals import open_renewals
+from hourglass.operations.declared.connected import find_workflow_feeds
+from hourglass.operations.declared.needs import find_deliveries, read_needs
+from hourglass.operations.declared.split import find_shares, share_top_up
+from hourglass.operations.gas_deposits import send_to_deposits
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.settings import load_project
+from hourglass.operations.releases.publishing import load_workflows
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.sponsoring import is_meant_for_sponsorship
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class TopUp:
+    """What one account got, in wei."""
+
+    account: str
+    deposited: int
+    per_day: int | None
+    """The new daily limit, or None if it stays."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Balance:
+    vault: AtCostVault
+    balance: int
+    label = "balance in the fee vault"
+
+    async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
+        if per_day is not None:
+            await payer.send(self.vault.build_set_budget_call(per_day, wei), "Depositing")
+        elif wei:
+            await payer.send(self.vault.build_deposit_call(wei, payer.address), "Depositing")
+
+
+@dataclass(frozen=True, slots=True)
+class _DeliveryCredit:
+    vault: FeeVault
+    deliveries: Address
+    balance: int
+    label = "credit for deliveries"
+
+    async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
+        if per_day is not None:
+            await payer.send(self.vault.build_allow_call(self.deliveries, per_day))
+        if wei:
+            await payer.send(self.vault.build_deposit_call(wei, payer.address), "Depositing")
+
+
+@dataclass(frozen=True, slots=True)
+class _OwnDeposit:
+    """A schedule or a renewal account that is not sponsored."""
+
+    label: str
+    address: Address
+    limits: SpendingLimits
+    balance: int
+
+    async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
+        if per_day not in (None, self.limits.per_day_wei):
+            limits = replace(self.limits, per_day_wei=per_day or 0)
+            await payer.send(EvmSchedules.build_owner_call(self.address, "setLimits", limits.as_tuple()))
+        if wei:
+            await payer.send(CallContract(self.address, b"", wei), "Depositing")
+
+
+@dataclass(frozen=True, slots=True)
+class _GasDeposit:
+    contract: Address
+    max_gas_price: int
+    relayers: tuple[Address, ...]
+    balance: int
+    label = "gas deposit"
+
+    @classmethod
+    async def find(cls, payer: Payer) -> "_GasDeposit | None":
+        deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+        found = await deposits.account(payer.address)
+        return (
+            cls(deposits.address, found.max_gas_price, found.relayers, found.balance)
+            if found.has_terms
+            else None
+        )
+
+    async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
+        if per_day is not None:
+            await send_to_deposits(
+                payer, self.contract, "setTerms", per_day, self.max_gas_price, self.relayers
+            )
+        if wei:
+            await send_to_deposits(payer, self.contract, "deposit", payer.address, value_wei=wei)
+
+
+_Account = _Balance | _DeliveryCredit | _OwnDeposit | _GasDeposit
+
+
+async def top_up_destination(payer: Payer, wei: int, per_day: int | None) -> list[TopUp]:
+    """Top up the gas deposit on a destination chain. Raises ConfigError if it pays for nothing, and ChainError."""
+    if (account := await _GasDeposit.find(payer)) is None:
+        chain_id = payer.chain.chain_id
+        raise invalid_config_error(
+            f"{payer.address} has no gas deposit on chain {chain_id}: declare `funding.chains.{chain_id}`, and run "
+            "`hourglass release publish`."
+        )
+    await account.top_up(payer, wei, per_day)
+    return [TopUp(account.label, wei, per_day)]
+
+
+async def top_up_project(payer: Payer, folder: Path, wei: int, per_day: int | None) -> list[TopUp]:
+    """Top up a project's accounts on the source chain, so that they come near their shares of the deposit.
+
+    Sends nothing and returns an empty list if the project has no such accounts yet. Raises ConfigError or ChainError.
+    """
+    if not (accounts := await _find_accounts(payer, folder)):
+        return []
+    parts = share_top_up(wei, [share for _, share, _ in accounts], [each.balance for each, *_ in accounts])
+    budget_shares, done = sum(share for *_, share in accounts), []
+    for (account, _, share), part in zip(accounts, parts, strict=True):
+        limit = None if per_day is None or not share else per_day * share // budget_shares
+        await account.top_up(payer, part, limit)
+        done.append(TopUp(account.label, part, limit))
+    return done
+
+
+async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int, int]]:
+    """Return the existing accounts, each with its shares of the deposit and of the daily budget."""
+    if (project := load_project(folder)).funding.deposit is None:
+        return []
+    chain, owner, workflows = payer.chain, payer.address, load_workflows(folder)
+    definitions = [workflow.compile() for workflow in workflows]
+    feeds = [
+        feed
+        for workflow, definition in zip(workflows, definitions, strict=True)
+        for feed in await find_workflow_feeds(payer, project, workflow, definition)
+    ]
+    needs = await read_needs(payer, workflows, definitions, feeds)
+    schedules = (
+        await _list_schedules(payer, [workflow.name for workflow in workflows]) if needs.schedules else []
+    )
+    own = [each for each in schedules if each.sponsor is None and not is_meant_for_sponsorship(each.limits)]
+    renewals = open_renewals(chain, payer.network.chain)
+    renewal = await renewals.account_of(owner) if renewals is not None and needs.renewals else None
+    # Until the project is published again, its accounts stay as they were under a replaced vault.
+    needs = replace(
+        needs,
+        can_sponsor_schedules=needs.can_sponsor_schedules and (not own or len(own) < len(schedules)),
+        can_sponsor_renewals=renewal is None or renewal.sponsor is not None,
+    )
+    deposit, budget = find_shares(project.funding, needs, chain.chain_id)
+    accounts: list[tuple[_Account, int, int]] = []
+    # The schedules divide one share.
+    scale = max(1, len(own))
+    if deposit.balance:
+        balance: _Account | None = None
+        if (vault := await AtCostVault.current(chain)) is not None:
+            balance = _Balance(vault, await vault.credit(None, owner))
+        elif (deliveries := find_deliveries(payer, definitions, feeds)) is not None:
+            earlier = await FeeVault.find_or_raise(chain)
+            balance = _DeliveryCredit(earlier, deliveries, await earlier.credit(None, owner))
+        if balance is not None:
+            accounts.append((balance, scale * deposit.balance, scale * budget.balance))
+    for each in own:
+        if deposit.schedules and each.limits is not None:
+            schedule = _OwnDeposit(f"schedule {each.schedule}", each.schedule, each.limits, each.balance_wei)
+            accounts.append((schedule, deposit.schedules, budget.schedules))
+    if deposit.renewals and renewal is not None and renewal.limits.runs:
+        account = _OwnDeposit("renewal account", renewal.address, renewal.limits, renewal.balance_wei)
+        accounts.append((account, scale * deposit.renewals, 0))
+    if deposit.gas and (gas := await _GasDeposit.find(payer)) is not None:
+        accounts.append((gas, scale * deposit.gas, scale * budget.gas))
+    return accounts
+
+
+async def _list_schedules(payer: Payer, names: Sequence[str]) -> list[ScheduleOverview]:
+    """Return the payer's active schedules of these workflows."""
+    schedules = (await open_schedule_account(payer)).schedules
+    return [
+        each
+        for each in (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+        if each.is_active and each.owner == each.creator == payer.address and each.workflow in names
+    ]

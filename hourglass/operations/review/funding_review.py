@@ -1,0 +1,134 @@
+"""Compares a deposit and a daily budget with a forecast, for `workflow validate` and `release publish`."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
+from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
+from hourglass.operations.review.forecast import SPIKE_BASE_FEE_WEI, Forecast, Service, forecast
+from hourglass.operations.review.monthly_costs import MONTH_DAYS, Tariff
+from hourglass.workflow.definition_warnings import Finding, Severity
+
+BUDGET_RULE, DEPOSIT_RULE = "low_budget", "low_deposit"
+
+
+@dataclass(frozen=True, slots=True)
+class FundingReview:
+    """A forecast with the amounts that pay for it, in wei."""
+
+    forecast: Forecast
+    balance: int | None = None
+    """The balance in the fee vault, or None if the author has stated no deposit."""
+    budget: int | None = None
+    """The balance's daily budget, or None if it will be the advised one."""
+    is_split: bool = False
+    """True if the source chain's gas deposit gets a part of the project's amounts."""
+
+    @property
+    def advised_per_day(self) -> int:
+        """The advised value of `funding.per_day`."""
+        found = self.forecast
+        return (
+            2 * max(found.advised_budget, found.feed_advised_budget)
+            if self.is_split
+            else found.advised_budget
+        )
+
+    @property
+    def _budget(self) -> int:
+        return self.forecast.advised_budget if self.budget is None else self.budget
+
+    def lines(self) -> list[str]:
+        """Return the forecast in sentences."""
+        found = self.forecast
+        costs = [f"{'an idle' if found.action else 'a'} day costs ≈ {_format(found.idle_day)}"] * bool(
+            found.idle_day
+        )
+        costs += [f"an action costs ≈ {_format(found.action)}"] * bool(found.action)
+        lines = [f"At a base fee of {format_gwei(found.base_fee_wei, 2)}, {' and '.join(costs)}."]
+        if found.feed_update:
+            lines.append(
+                f"The gas deposit also pays ≈ {_format(found.feed_idle_day)} a day for heartbeats, and "
+                f"≈ {_format(found.feed_update)} for each further update of a feed."
+            )
+        advice = f"The advised daily budget is {_format(self.advised_per_day)}."
+        if (actions := found.actions_per_day(self._budget)) is not None:
+            advice += f" A budget of {_format(self._budget)} allows about {_count(actions, 'action')} a day."
+        lines.append(advice)
+        if self.balance is not None:
+            idle, acting = found.days(self.balance), found.days(self.balance, 1)
+            spans = [] if idle is None else [f"{_count(idle, 'day')}{' if idle' if found.action else ''}"]
+            spans += [f"{_count(acting or 0, 'day')} with one action a day"] * bool(found.action)
+            lines.append(f"A balance of {_format(self.balance)} lasts about {', or '.join(spans)}.")
+        return lines
+
+    def findings(self) -> Iterator[Finding]:
+        """Yield a warning if the budget is too small, and one if the balance is."""
+        if problem := self._explain_low_budget():
+            remedy = (
+                f"Raise `funding.per_day` to {_format(self.advised_per_day)}, or run `hourglass fees deposit 0 "
+                f"--per-day {format_units(self.advised_per_day, ETHER_DECIMALS)}`."
+            )
+            text = f"The balance's daily budget of {_format(self._budget)} {problem}. {remedy}"
+            yield Finding(Severity.WARNING, BUDGET_RULE, text)
+        if self.balance is not None and (problem := self._explain_low_balance(self.balance)):
+            remedy = "Raise `funding.deposit` before it is paid, or run `hourglass fees deposit ETHER`."
+            text = f"A balance of {_format(self.balance)} {problem}. {remedy}"
+            yield Finding(Severity.WARNING, DEPOSIT_RULE, text)
+
+    def _explain_low_budget(self) -> str:
+        found = self.forecast
+        if self._budget < found.least_budget:
+            return f"leaves gaps in the service, which needs at least {_format(found.least_budget)}"
+        if self._budget < found.advised_budget:
+            return f"may stop the service until midnight UTC on a busy day, or at {format_gwei(SPIKE_BASE_FEE_WEI)}"
+        return ""
+
+    def _explain_low_balance(self, balance: int) -> str:
+        found = self.forecast
+        if balance < found.least_balance:
+            return f"does not cover the {_format(found.least_balance)} that the starts lock"
+        if (days := found.days(balance, 1)) is not None and days < MONTH_DAYS:
+            return f"lasts only about {_count(days, 'day')}"
+        if balance < found.spike_balance:
+            spike = format_gwei(SPIKE_BASE_FEE_WEI)
+            return f"does not cover the {_format(found.spike_balance)} that the starts lock at {spike}"
+        return ""
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the forecast for JSON output. Amounts are decimal strings in wei."""
+        found, balance = self.forecast, self.balance
+        return {
+            "base fee": str(found.base_fee_wei),
+            "idle day": str(found.idle_day),
+            "action": str(found.action),
+            "feeds per idle day": str(found.feed_idle_day),
+            "feed update": str(found.feed_update),
+            "advised per day": str(self.advised_per_day),
+            "budget": str(self._budget),
+            "actions per day": found.actions_per_day(self._budget),
+            "balance": None if balance is None else str(balance),
+            "idle days": None if balance is None else found.days(balance),
+            "days with a daily action": None if balance is None else found.days(balance, 1),
+        }
+
+
+async def forecast_on_network(
+    vault: AtCostVault, services: Sequence[Service], phase_fee: int | None = None
+) -> Forecast:
+    """Forecast services at the chain's current prices. `phase_fee` is a pricer's price. Raises ChainError."""
+    fees, storage = await vault.chain.fees(), await read_storage_prices_or_default(vault.chain.rpc)
+    tariff = Tariff.at_cost(await vault.terms(), storage)
+    if phase_fee is not None:
+        tariff = replace(tariff, phase_fee=phase_fee)
+    return forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei)
+
+
+def _format(wei: int) -> str:
+    return f"{format_units(wei, ETHER_DECIMALS, 3)} ETH"
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"

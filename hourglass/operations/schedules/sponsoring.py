@@ -1,0 +1,92 @@
+"""Lets an owner's balance in an `AtCostVault` pay for its schedules, its renewal account and its deliveries."""
+
+from collections.abc import Sequence
+
+from hourglass.chain.builds import released_builds
+from hourglass.chain.client import EvmChain
+from hourglass.chain.code_identity import creates
+from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.operations.payer import Payer
+from hourglass.workflow.identifiers import Address
+
+NO_DAILY_LIMIT = 2**96 - 1
+"""The daily limit of a sponsored account. Its owner's budget limits it instead."""
+LAST_RELEASE_WITHOUT_SPONSORSHIP = "2766dd98"
+"""Release 0.7.0."""
+FACTORIES = "Schedules", "Renewals"
+"""The contracts whose creation code contains the implementations."""
+IMPLEMENTATION_BYTES = slice(10, 30)
+"""The position of the implementation's address in a clone's code (ERC-1167)."""
+
+
+def is_meant_for_sponsorship(limits: SpendingLimits | None) -> bool:
+    """Return True for the limits of an account that was set up to have no deposit of its own."""
+    return limits is not None and limits.per_day_wei == NO_DAILY_LIMIT
+
+
+async def can_be_sponsored(chain: EvmChain, account: Address) -> bool:
+    """Return True if a schedule or renewal account can spend its owner's balance. Raises ChainError."""
+    return await _supports_sponsorship(chain, Address((await chain.code(account))[IMPLEMENTATION_BYTES]))
+
+
+async def can_sponsor_new(schedules: EvmSchedules) -> bool:
+    """Return True if the factory's schedules can spend their owners' balances. Raises ChainError."""
+    try:
+        (address,) = await schedules.chain.view(
+            load_contract("Schedules"), schedules.address, "timedSchedule"
+        )
+    except RevertedError:
+        return False
+    return await _supports_sponsorship(schedules.chain, Address(address))
+
+
+async def _supports_sponsorship(chain: EvmChain, implementation: Address) -> bool:
+    code = await chain.code(implementation)
+    releases = list(dict.fromkeys(build.release for build in released_builds()))
+    earlier = releases[: releases.index(LAST_RELEASE_WITHOUT_SPONSORSHIP) + 1]
+    return not any(
+        creates(build.contract.bytecode, code)
+        for build in released_builds()
+        if build.name in FACTORIES and build.release in earlier
+    )
+
+
+async def find_sponsoring_vault(chain: EvmChain, owner: Address, account: Address) -> AtCostVault | None:
+    """Return the fee vault if the owner sponsors the account there. Raises ChainError."""
+    vault = await AtCostVault.current(chain)
+    return vault if vault is not None and await vault.sponsors(owner, account) else None
+
+
+async def find_budgeted_vault(payer: Payer) -> AtCostVault | None:
+    """Return the fee vault if the payer has a daily budget there. Raises ChainError."""
+    vault = await AtCostVault.current(payer.chain)
+    return vault if vault is not None and (await vault.account(payer.address)).budget else None
+
+
+async def lacks_allowance(vault: AtCostVault, owner: Address, spender: Address) -> bool:
+    """Return True if the owner does not sponsor the spender, and has never set its daily limit. Raises ChainError."""
+    return not await vault.sponsors(owner, spender) and not await has_emitted(
+        vault, "SpenderAllowed", owner, spender
+    )
+
+
+async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool:
+    """Return True if the vault has ever emitted this event, which tells a limit of zero from none."""
+    first, last = await vault.chain.start_block(), (await vault.chain.head()).number
+    return bool([found async for found in vault.events(event, first, last, *indexed)])
+
+
+async def sponsor(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
+    """Sponsor the spenders that are not sponsored yet, in one transaction. Raises ChainError."""
+    if new := [each for each in dict.fromkeys(spenders) if not await vault.sponsors(payer.address, each)]:
+        await payer.send(vault.build_sponsor_call(new))
+
+
+async def end_sponsorship(payer: Payer, account: Address) -> None:
+    """End the payer's sponsorship of an account, if there is one. Raises ChainError."""
+    if vault := await find_sponsoring_vault(payer.chain, payer.address, account):
+        await payer.send(vault.build_allow_call(account, 0))

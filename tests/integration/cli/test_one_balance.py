@@ -1,0 +1,286 @@
+"""`funding.deposit` and `per_day` pay for a whole project, on two chains without nodes."""
+
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from declared_projects import SOURCE, Author, Interrupted, open_author
+from fee_vaults import open_at_cost_vault, open_vault
+from released_schedules import deployed_beside
+from safe_commands import functions
+
+from hourglass.chain.builds import Build
+from hourglass.chain.calls import CallContract
+from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import open_silent_payer
+from hourglass.errors import ConfigError
+from hourglass.operations.payer import Payer
+from hourglass.operations.releases.publishing import publish_project
+from hourglass.operations.releases.switching import SwitchOptions
+from hourglass.workflow.identifiers import Address
+
+pytestmark = pytest.mark.processes
+
+ETHER = 10**18
+KEEPER = """
+from hourglass import Context, Workflow, found
+
+ticker, TERMS = Workflow("ticker"), dict(operator_set=1, threshold="66.67%")
+ticker.every("1m")
+
+@ticker.continuous(**TERMS, interval="1m", timeout="2d", until=True)
+async def due(ctx: Context) -> bool:
+    return {code} > 5
+
+@ticker.conditional(**TERMS, when=found(due), deliver_to="CONSUMER")
+async def act(ctx: Context) -> int:
+    return 1
+"""
+
+
+@pytest.fixture
+async def author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
+    async with open_author(tmp_path, monkeypatch) as opened:
+        yield opened
+
+
+def connect(author: Author) -> AbstractAsyncContextManager[Payer]:
+    return open_silent_payer(load_network(author.user.folder / "network.yaml"))
+
+
+async def install_vault(author: Author) -> None:
+    async with connect(author) as payer:
+        (verifier,) = await payer.chain.view(payer.chain.machine, payer.chain.state_machine, "verifier")
+        await open_at_cost_vault(payer.chain, author.account, verifier)
+
+
+async def standing(author: Author, owner: Address, *spenders: str) -> tuple[PayerAccount, list[bool]]:
+    async with connect(author) as payer:
+        vault = await AtCostVault.current(payer.chain)
+        return await vault.account(owner), [
+            await vault.sponsors(owner, Address.parse(each)) for each in spenders
+        ]
+
+
+async def ether_of(author: Author, account: str) -> int:
+    async with connect(author) as payer:
+        return await payer.chain.balance(Address.parse(account))
+
+
+async def said(author: Author, *words: str) -> str:
+    ran = await author.user.run(*words)
+    assert ran.exit_code == 0, ran.output
+    return " ".join(ran.output.split())
+
+
+def declare_keeper(author: Author, **funding: Any) -> str:
+    """Make the project a keeper, and return the address of the Deliveries contract."""
+    chain = author.user.settings["chain"]
+    author.source = KEEPER.replace("CONSUMER", chain["schedules"])
+    author.project = {"workflows": ["w.py:ticker"], "funding": {"deposit": "1 ether"} | funding}
+    return str(chain["deliveries"])
+
+
+def declare_oracle(author: Author) -> None:
+    chains = {31_338: {"deposit": "0.4 ether", "per_day": "0.1 ether"}}
+    author.project["funding"] = {"deposit": "4 ether", "per_day": "2 ether", "chains": chains}
+
+
+async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(author: Author) -> None:
+    await install_vault(author)
+    declare_oracle(author)
+    owner, user = author.account.address, author.user
+    author.write()
+    author.stops_after, switch = ("setBudget", "create", "sponsor", "deposit"), None
+    async with connect(author) as payer:
+        while switch is None:
+            assert len(author.sent) < 40, author.sent
+            with suppress(Interrupted):
+                options = SwitchOptions(force=True)
+                switch = await publish_project(payer, author.folder, options, mirrors=[author.mirror])
+    author.stops_after = ()
+    paying = "setBudget", "deposit", "create", "sponsor", "startNow"
+    assert [author.sent.count(function) for function in paying] == [1, 2, 2, 1, 1]
+
+    answer = await user.ask(*author.write())
+    assert (author.sent, answer["plan"]) == ([], [])
+    schedule, renewals = answer["schedules"][0]["schedule"], await user.ask("schedule", "renewals")
+    account, sponsored = await standing(author, owner, schedule, renewals["account"])
+    assert (account.budget, sponsored, renewals["state"]) == (ETHER, [True, True], "is active")
+    assert 0.9 * ETHER < account.balance < ETHER, "the first start has locked its fees"
+    assert await ether_of(author, schedule) == await ether_of(author, renewals["account"]) == 0
+    assert (await author.gas(owner, 31_337))[:2] == ("3 ETH", "1 ETH")
+    assert (await author.gas(owner, 31_338))[:2] == ("0.4 ETH", "0.1 ETH")
+    assert answer["forecast"]["balance"] == str(account.balance)
+    assert 20 < answer["forecast"]["idle days"] < 30, "a tick every second costs about 0.035 ether a day"
+
+    await user.ask("fees", "withdraw")
+    await user.ask("fees", "deposit", "2", "--per-day", "3")
+    await user.ask("fees", "deposit", "0.1", "--per-day", "0.2", "--chain", "31338")
+    account, _ = await standing(author, owner)
+    assert (account.balance, account.budget) == (1.25 * ETHER, 1.5 * ETHER)
+    assert (await author.gas(owner, 31_337))[:2] == ("3.75 ETH", "1.5 ETH")
+    assert (await author.gas(owner, 31_338))[:2] == ("0.5 ETH", "0.2 ETH")
+    assert "keeps its daily budget of 1.5 ETH" in await said(author, *author.write())
+    assert author.sent == []
+
+    await author.user.ask(*author.write(2), "--yes", "--skip-policies")
+    assert "startNow" in author.sent
+    await user.ask("release", "rollback", "--force", "--no-wait", "--skip-policies")
+    assert author.sent.count("startNow") == 2
+    assert not {"setBudget", "sponsor", "allow"}.intersection(author.sent)
+
+
+async def test_a_keeper_gets_the_advised_budget_and_only_deleted_schedules_lose_it(author: Author) -> None:
+    await install_vault(author)
+    deliveries, owner, user = declare_keeper(author), author.account.address, author.user
+    first = await author.publish()
+    assert author.sent[-4:] == ["setBudget", "create", "setStarter", "sponsor"]
+    old, advised = first["schedules"][0]["schedule"], int(first["forecast"]["advised per day"])
+    assert await standing(author, owner, old, deliveries) == (
+        PayerAccount(ETHER, advised, 0, 0),
+        [True, True],
+    )
+    assert first["forecast"]["actions per day"] > 288
+    report = await user.ask("workflow", "validate", "w.py:ticker")
+    assert (report["forecast"]["budget"], report["forecast"]["balance"]) == (str(advised), str(ETHER))
+
+    await user.ask("schedule", "run-now", old)
+    author.source = author.source.replace('every("1m")', 'every("2m")')
+    new = (await author.publish(2))["schedules"][0]["schedule"]
+    assert "setBudget" not in author.sent
+    assert (await standing(author, owner, old, new))[1] == [True, True]
+    await said(author, "schedule", "delete", old)
+    await said(author, "schedule", "limit", new, "--runs", "0")
+    await author.publish(2)
+    assert author.sent == ["allow"]
+    assert (await standing(author, owner, old, new))[1] == [False, False]
+
+    await said(author, "schedule", "limit", new, "--runs", "5")
+    before, _ = await standing(author, owner)
+    await said(author, "schedule", "deposit", new, "0.5")
+    after, sponsored = await standing(author, owner, new)
+    assert (after.balance - before.balance, sponsored, await ether_of(author, new)) == (ETHER // 2, [True], 0)
+
+    # A stopped balance stays stopped.
+    await user.ask("fees", "deposit", "0", "--per-day", "0")
+    assert "has no daily budget" in await said(author, *author.write(2))
+    assert author.sent == []
+
+
+async def test_a_second_project_shares_the_balance_and_keeps_the_higher_budget(author: Author) -> None:
+    await install_vault(author)
+    declare_keeper(author, per_day="3 ether")
+    await author.publish()
+    declare_keeper(author, deposit="1.5 ether", per_day="0.001 ether")
+    author.source = author.source.replace('Workflow("ticker")', 'Workflow("other")')
+    shown = await said(author, *author.write(), "--yes")
+    assert "Pay 0.5 ETH into the balance" in shown
+    assert "keeps its daily budget of 3 ETH" in shown
+    assert (await standing(author, author.account.address))[0] == PayerAccount(
+        3 * ETHER // 2, 3 * ETHER, 0, 0
+    )
+
+
+async def test_the_numbers_fund_separate_accounts_until_the_avs_moves_to_the_new_vault(
+    author: Author,
+) -> None:
+    async with connect(author) as payer:
+        earlier = await open_vault(payer.chain, author.account)
+    deliveries, owner = (
+        declare_keeper(author, deposit="0.9 ether", per_day="0.45 ether"),
+        author.account.address,
+    )
+    answer = await author.publish()
+    schedule = answer["schedules"][0]["schedule"]
+    assert answer["forecast"] is None
+    await author.publish()
+    assert author.sent == []
+    await author.user.ask("fees", "deposit", "0.9")
+    assert await ether_of(author, schedule) == pytest.approx(1.6 * ETHER, rel=0.01)
+    async with connect(author) as payer:
+        earlier.chain = payer.chain
+        assert await earlier.credit(None, owner) == pytest.approx(0.2 * ETHER, rel=0.01)
+        assert (await earlier.allowance(owner, Address.parse(deliveries))).per_day == 0.05 * ETHER
+
+    await install_vault(author)
+    assert f"fees withdraw --vault {earlier.address}" in await said(author, *author.write(), "--yes")
+    assert author.sent == ["sponsor", "setBudget", "setLimits", "sponsor", "withdraw"]
+    expected = PayerAccount(9 * ETHER // 10, 45 * ETHER // 100, 0, 0), [True, True]
+    assert await standing(author, owner, schedule, deliveries) == expected
+    assert await ether_of(author, schedule) == 0
+    await author.user.ask("schedule", "run-now", schedule)
+
+
+async def test_schedules_of_an_earlier_release_get_deposits_and_the_balance_pays_for_deliveries(
+    author: Author,
+) -> None:
+    await install_vault(author)
+    settings = author.user.settings["chain"]
+    machine, build = Address.parse(settings["state_machine"]), Build("Schedules", "2766dd98")
+    settings["schedules"] = str(await deployed_beside(author.user.safe.chain, machine, build))
+    deliveries = declare_keeper(author, deposit="0.9 ether", per_day="1.8 ether")
+    schedule = (await author.publish())["schedules"][0]["schedule"]
+    expected = PayerAccount(ETHER // 10, ETHER // 5, 0, 0), [False, True]
+    assert await standing(author, author.account.address, schedule, deliveries) == expected
+    assert await ether_of(author, schedule) == 0.8 * ETHER
+    await author.user.ask("schedule", "run-now", schedule)
+    with pytest.raises(ConfigError, match="earlier release"):
+        await author.user.ask("schedule", "create", "ticker", "--every", "1h")
+
+
+async def test_without_a_vault_the_option_deposit_takes_the_schedule_out_of_the_split(author: Author) -> None:
+    declare_oracle(author)
+    author.project["funding"] |= {"deposit": "1.1 ether", "gas": {"per_day": "0.3 ether"}}
+    answer = await author.user.ask(*author.write(), "--yes", "--deposit", "0.7")
+    assert await ether_of(author, answer["schedules"][0]["schedule"]) == 7 * ETHER // 10
+    assert (await author.user.ask("schedule", "renewals"))["deposit"] == "0.1 ETH"
+    assert (await author.gas(author.account.address, 31_337))[:2] == ("1 ETH", "0.3 ETH")
+
+
+async def test_the_schedule_commands_use_the_balance_without_a_project_file(author: Author) -> None:
+    author.project, author.source, user = {"workflows": ["w.py:ticker"]}, SOURCE, author.user
+    await install_vault(author)
+    await author.publish()
+    with pytest.raises(ConfigError, match="no daily budget"):
+        await user.ask("schedule", "create", "w.py:ticker")
+    await user.ask("fees", "deposit", "1", "--per-day", "0.01")
+    assert "leaves gaps in the service" in await said(author, "schedule", "create", "w.py:ticker")
+    (row,) = await user.ask("schedule", "create", "w.py:ticker")
+    assert author.sent.count("create") == 1
+    renewals = await user.ask("schedule", "renewals", "ticker")
+    assert (await user.ask("schedule", "renewals", "--deposit", "0.5"))["deposit"] == "1.5 ETH"
+    account, sponsored = await standing(author, author.account.address, row["schedule"], renewals["account"])
+    assert (account.balance, sponsored) == (3 * ETHER // 2, [True, True])
+
+
+async def test_a_safe_funds_and_starts_a_stream_in_one_batch(author: Author) -> None:
+    await install_vault(author)
+    safe = author.user.safe.address
+    async with connect(author) as payer:
+        allow = payer.chain.machine.encode_call("authorizeWorkflowCreator", str(safe), True)
+        await payer.send(CallContract(payer.chain.state_machine, allow))
+    author.project = {"workflows": ["w.py:ticker"], "funding": {"deposit": "1 ether", "per_day": "1 ether"}}
+    answer = await author.user.do(*author.write())
+    (batch,) = answer["batches"]
+    assert functions(batch)[-2:] == ["sponsor", "startNow"]
+    account, sponsored = await standing(author, safe, answer["expected"]["schedules"][0]["schedule"])
+    assert (account.budget, account.running > 0, sponsored) == (ETHER, True, [True])
+    assert (await author.user.propose(*author.write()))["batches"] == []
+
+
+async def test_a_workflow_without_a_schedule_gets_its_deposit_once(author: Author) -> None:
+    await install_vault(author)
+    deliveries = declare_keeper(author, per_day="2 ether")
+    author.source = author.source.replace('ticker.every("1m")', "")
+    await author.publish()
+    expected = PayerAccount(ETHER, 2 * ETHER, 0, 0), [True]
+    assert await standing(author, author.account.address, deliveries) == expected
+    await author.user.ask("fees", "withdraw")
+    await author.user.ask("fees", "deposit", "0", "--per-day", "0")
+    await author.user.ask("fees", "allow", "0")
+    await author.publish()
+    assert author.sent == []
