@@ -26,6 +26,16 @@ from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
 from hourglass.testing.rehearsal import MORE_ACCOUNTS, STRATEGY, Rehearsal, start_rehearsal
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 
+EARLIER_FEES = {
+    "phase_fee": "0.05 ether",
+    "submitter_bounty": "0.03 ether",
+    "protocol_bps": 1_000,
+    "stream_fee_per_tick": "0.00000099 ether",
+    "stream_fee_per_second": "0.00000001 ether",
+    "stream_gas_allowance": "0.02 ether",
+}
+"""What `avs init` of release 0.7.0 wrote."""
+
 
 @dataclass
 class Launch:

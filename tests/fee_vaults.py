@@ -4,9 +4,13 @@ from pathlib import Path
 
 from transactions import transact
 
+from hourglass.avs.config import FeesConfig
+from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeSchedule, FeeVault
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.sender import TransactionSender
@@ -28,6 +32,7 @@ PRICES = FeeSchedule(
     gas_rate=0,
 )
 """A tenth of a phase's fee is the protocol's, the rest the operators'."""
+TERMS = FeesConfig.model_validate(DEFAULT_FEES).terms(RECIPIENT)
 DEPLOY_GAS = 5_000_000
 BASE_FEE_WEI = 15 * 10**9
 
@@ -47,6 +52,26 @@ async def open_vault(chain: EvmChain, admin: SigningAccount, schedule: FeeSchedu
     await set_schedule(vault, admin, schedule)
     chosen = chain.machine.encode_call("setFeeVault", str(vault.address))
     await TransactionSender(chain, admin).send(CallContract(chain.state_machine, chosen))
+    return vault
+
+
+async def open_at_cost_vault(chain: EvmChain, admin: SigningAccount, key_registrar: Address) -> AtCostVault:
+    """Deploy a vault with a new AVS's prices, and make it the state machine's."""
+    sender, machine = TransactionSender(chain, admin), chain.state_machine
+
+    async def deploy(name: str, *arguments: Address) -> Address:
+        code = load_contract(name).encode_creation_code(machine, *arguments)
+        await deploy_if_missing(chain, sender, code)
+        return compute_create2_address(code)
+
+    modules = (
+        await deploy("VaultStarts"),
+        await deploy("VaultRecounts"),
+        await deploy("VaultPayouts", key_registrar),
+    )
+    vault = AtCostVault(chain, await deploy("AtCostVault", *modules))
+    await sender.send(vault.build_set_terms_call(TERMS))
+    await sender.send(CallContract(machine, chain.machine.encode_call("setFeeVault", vault.address)))
     return vault
 
 

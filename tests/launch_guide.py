@@ -68,7 +68,6 @@ EXIT_CODES = {
     "hourglass avs check": (0, 1),
     "hourglass health": (0, 1),
     "hourglass doctor": (0, 1),
-    "hourglass fees withdraw --network aggregator": (0, 1),
 }
 BATCH_FILE = re.compile(r"(\S*safe-(\d+)-\S+\.json|\S*avs\.(\d+)(?:\.part\d+)?\.safe\.json)")
 
@@ -201,9 +200,6 @@ class Reader:
         else:
             if terminal.safes and words[-2:] == ["--key", "owner.key"]:
                 words = words[:-2]
-            if words[1:3] == ["fees", "withdraw"] and terminal.name.startswith("aggregator"):
-                terminal.node.send_signal(signal.SIGTERM)
-                assert await terminal.node.wait() == 0
             said = await self.repeat(
                 line, partial(self.run, terminal, words), _lookup(REPEATED, line, lambda _: True)
             )

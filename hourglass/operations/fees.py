@@ -98,7 +98,7 @@ async def plan_start_payment(
             if error.reason is not Reason.BALANCE_SPENT:
                 raise
             raise await _explain_shortage(at_cost, account, error) from error
-        text = f"{ETHER.format_amount(locked)} of the balance is locked. What the execution does not use returns."
+        text = f"about {ETHER.format_amount(locked)} of the balance is locked. What is not used returns."
         return StartPayment(Price(None, 0), text)
     price = await vault.quote(workflow.workflow_id, account, payload, phases)
     deposit_wei = 0 if at_cost is None else (await at_cost.terms()).gas_deposit * phases

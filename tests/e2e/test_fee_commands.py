@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from commands import Shell, local_network
 from consumer_contracts import set_consumer
-from fee_vaults import MILLI_ETHER, PRICES, RECIPIENT, create, open_vault_of_network, set_schedule
+from fee_vaults import MILLI_ETHER, PRICES, RECIPIENT, TERMS, create, open_vault_of_network, set_schedule
 from waiting import eventually_blocking
 
 from hourglass.chain.client import EvmChain
@@ -93,9 +93,14 @@ def test_who_signed_claims_its_share_by_stake_and_takes_it_out(shell: Shell) -> 
 
 def test_dev_with_fees_charges_the_initiator_and_pays_the_operator(tmp_path: Path) -> None:
     with local_network(tmp_path, f"{SINGLE}:single", operators=1, fees=True) as paid:
-        (claimed,) = paid.ask("fees", "claim", executed(paid), "--key", operator_key(paid, 1))
-        assert 0 < _wei(claimed["share"]) < POOL_WEI
-        assert paid.ask("fees", "show", operator(paid, 1))["to execute, by the phase"] == FEE
+        paid.ask("fees", "deposit", "1", "--per-day", "0.5")
+        before = _wei(paid.ask("fees", "show")["credit in ether"])
+        bill = paid.ask("fees", "bill", executed(paid))
+        assert (bill["state"], _wei(bill["fees"])) == ("refunded", TERMS.phase_fee)
+        assert _wei(bill["gas"]) > 0
+        assert before - _wei(paid.ask("fees", "show")["credit in ether"]) == _wei(bill["cost so far"])
+        earned = paid.ask("fees", "show", operator(paid, 1))["earnings pending"]
+        assert _wei(earned) == TERMS.phase_fee * 3 // 4
 
 
 def test_anybody_claims_for_an_operator_and_nobody_for_somebody_else(shell: Shell) -> None:

@@ -66,11 +66,9 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
         [one.name for one in reader.terminals[role]] for role in ("operator", "aggregator")
     )
     assert (len(operators), len(aggregators)) == (5, 2)
-    for party in (*operators, "owner"):
-        assert ether(reader.output_of("hourglass fees withdraw", party=party)) > 0
-    # Only the aggregator that led a settlement has credit.
-    withdrawn = "".join(reader.output_of("hourglass fees withdraw", party=party) for party in aggregators)
-    assert any(map(Decimal, re.findall(r"([\d.]+) ETH", withdrawn)))
+    earned = re.findall(r"([\d.]+) ETH", reader.output_of("hourglass fees ticks"))
+    assert len([amount for amount in earned if Decimal(amount) > 0]) == len(operators)
+    assert ether(reader.output_of("hourglass fees bill"), "locked at the start") > 0
     assert_parties_share_no_files(reader)
     assert_counts(reader)
     failed = set(

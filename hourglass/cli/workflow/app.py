@@ -39,7 +39,10 @@ app = typer.Typer()
 
 MaxFeeOption = Annotated[
     str | None,
-    typer.Option(help="The maximum fee to pay, in ether or in whole units of the fee vault's token."),
+    typer.Option(
+        help="The maximum fee to pay, in ether or in whole units of the fee vault's token. With a limit, a start sends "
+        "its fee and gas deposit from the wallet, and does not use the account's balance in the vault."
+    ),
 ]
 
 

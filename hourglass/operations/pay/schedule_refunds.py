@@ -26,7 +26,7 @@ async def find_schedule_refunds(
     for factory in dict.fromkeys(factories):
         schedules = EvmSchedules(chain, factory)
         overviews = (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
-        accounts += [overview.address for overview in overviews if overview.owner == owner]
+        accounts += [overview.schedule for overview in overviews if overview.owner == owner]
         if config.deliveries is not None:
             accounts += await _find_renewal_accounts(chain, Address.parse(config.deliveries), factory, owner)
     return await read_credits(vaults, *dict.fromkeys(accounts))

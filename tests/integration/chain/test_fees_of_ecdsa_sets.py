@@ -11,15 +11,19 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, Receipt, RegisterWorkflow, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
 from hourglass.extensions.fees.earlier.vault import EarlierVault
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.pay.earnings import find_pending_shares, send_payout
+from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import FIRST, SET, THIRD_PARTY, build_phase_definition
-from hourglass.testing.deployment import OperatorRegistration, deploy_local
+from hourglass.testing.deployment import LOCAL_FEES, OperatorRegistration, deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.identifiers import Address, Round, Tick
+from hourglass.workflow.identifiers import Address, BlockNumber, Round, Tick
 
 pytestmark = pytest.mark.processes
 
@@ -93,6 +97,34 @@ async def test_who_signed_shares_the_pool_by_stake_and_takes_it_out() -> None:
             with pytest.raises(RevertedError) as others:
                 await sender.send(vault.build_ecdsa_claim_call(started.execution_id, FIRST, 1, KEYS))
             assert others.value.error_name == "OtherSigners"
+
+
+async def test_the_at_cost_vault_pays_the_operators_and_not_their_signing_keys() -> None:
+    async with Anvil.start() as anvil:
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=LOCAL_FEES)
+        network = NetworkConfig.model_validate({"chain": deployed.settings(anvil.rpc_url, anvil.chain_id)})
+        async with EvmChain.connect(network.chain) as chain:
+            payer = Payer(network, chain, ReportingSender(chain, deployed.admin, timeout_s=TIMEOUT_S))
+            vault = await AtCostVault.current(chain)
+            assert vault is not None
+            await payer.send(RegisterWorkflow(WORKFLOW))
+            known = await chain.latest_workflow(payer.address, WORKFLOW.name)
+            assert known is not None
+            quote = (await vault.terms()).quote(WORKFLOW)
+            started = (await payer.send(ExecuteWorkflow(known.workflow_id, b"", quote))).events[0].event
+            assert isinstance(started, WorkflowExecutionStarted)
+            await payer.send(await submission(chain, started, {0, 1, 2}))
+
+            await anvil.increase_time(36 * 86_400)
+            await anvil.mine()
+            before = [await chain.balance(operator) for operator in OPERATORS]
+            (share,) = await find_pending_shares(vault, OPERATORS[0], BlockNumber(0))
+            await send_payout(payer, vault, share)
+            paid = [
+                await chain.balance(operator) - wei for operator, wei in zip(OPERATORS, before, strict=True)
+            ]
+            assert paid == [LOCAL_FEES.phase_fee * 3 // 4 * weight // 100 for weight in WEIGHTS]
+            assert paid[0] == share.wei
 
 
 async def test_the_verifier_that_is_named_stays() -> None:

@@ -236,7 +236,8 @@ async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everythin
     ]:
         await launch.send(hot, MANAGER, addresses.allocation_manager, *call)
     adopted = {"state_machine": str(machine), "deliveries": str(deliveries)}
-    launch.edit(chain=launch.settings()["chain"] | {"contracts": adopted}, slashing=None)
+    fees = launch.settings()["fees"] | {"at_cost": False}
+    launch.edit(chain=launch.settings()["chain"] | {"contracts": adopted}, slashing=None, fees=fees)
 
     deployed = await launch.apply("owner")
     assert [batch["sender"] for batch in deployed["batches"]] == [str(hot.address)]

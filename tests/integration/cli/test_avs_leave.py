@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from avs_launch import Launch, start_launch
+from avs_launch import EARLIER_FEES, Launch, start_launch
 from avs_launch import join as join_with_own_tools
 from avs_operators import allocation, first_run, is_member, join, make_keystores_cheap, waits
 from real_safe import RealSafe
@@ -17,6 +17,7 @@ from typer.testing import CliRunner
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys
 from hourglass import Context, Workflow
+from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate import digests
@@ -49,11 +50,15 @@ async def reply(ctx: Context) -> int:
 
 
 @pytest.fixture
-async def launch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Launch]:
+async def launch(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> AsyncIterator[Launch]:
+    """By default, the AVS has the earlier vault, in which an operator that leaves has pay to claim."""
     make_keystores_cheap(monkeypatch)
     async with start_launch(tmp_path) as started:
         (first,) = started.settings()["operator_sets"]
         started.edit(bus=None, chains=[], operator_sets=[first, first | {"id": 2, "curve": "ecdsa"}])
+        started.edit(fees=getattr(request, "param", EARLIER_FEES))
         await started.apply("owner")
         yield started
 
@@ -180,6 +185,25 @@ async def test_the_stand_ins_free_stake_and_send_tables_when_eigenlayer_does(
         assert await transport() == expected
     await send("deregisterFromOperatorSets", (operator.address, key.avs, [1]))
     assert await transport() == [key]
+
+
+@pytest.mark.parametrize("launch", [DEFAULT_FEES], indirect=True)
+async def test_an_operator_that_has_left_is_still_paid_by_the_at_cost_vault(
+    launch: Launch, chain: EvmChain
+) -> None:
+    joined = await join(launch, *first_run(launch), "--allocate", "50%")
+    await launch.rehearsal.transport_tables()
+    execution = await execute(launch, chain)
+    await complete(launch, chain, joined, execution)
+    assert "0.000015 ETH more" in await launch.text("avs", "leave", joined["settings"], "-y")
+
+    await launch.pass_time(36 * 86_400)
+    await launch.source.mine()
+    operator = launch.account("operator-1").address
+    before = await chain.balance(operator)
+    stranger = "--network", joined["settings"], "--key", str(launch.file.with_name("operator-2.key"))
+    await launch.command("fees", "claim", f"0x{execution.hex()}", *stranger)
+    assert await chain.balance(operator) - before == 15 * 10**12
 
 
 async def test_one_set_is_left_and_a_pending_allocation_is_removed_by_a_later_run(launch: Launch) -> None:

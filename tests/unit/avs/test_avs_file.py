@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 from hourglass.avs.config import AvsConfig
 from hourglass.avs.networks import BASE
+from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.eigenlayer import SEPOLIA
 from hourglass.cli.app import app
 from hourglass.cli.avs.files import describe_misread_numbers, load_avs
@@ -42,6 +43,26 @@ def test_a_new_file_is_valid_once_its_placeholders_are_replaced(
     with pytest.raises(ConfigError, match="File exists"):
         CliRunner().invoke(app, words, catch_exceptions=False)
     assert [chain.chain_id for chain in load_avs(file)[0].all_chains] == chain_ids
+    assert yaml.safe_load(file.read_text())["fees"]["at_cost"] is True
+
+
+@pytest.mark.parametrize(
+    ("name", "bits"),
+    [
+        ("phase_fee", 64),
+        ("stream_fee_per_tick", 56),
+        ("stream_fee_per_second", 48),
+        ("max_gas_price", 48),
+        ("gas_deposit", 64),
+        ("workflow_fee", 96),
+    ],
+)
+def test_a_price_is_accepted_up_to_what_the_vault_can_store(tmp_path: Path, name: str, bits: int) -> None:
+    fees = load(tmp_path, fees={"at_cost": True, name: 2**bits - 1}).fees
+    assert fees is not None
+    assert load_contract("AtCostVault").encode_call("setTerms", fees.terms(ZERO_ADDRESS).as_struct())
+    with pytest.raises(ConfigError, match=name):
+        load(tmp_path, fees={"at_cost": True, name: 2**bits})
 
 
 def test_the_manuals_example_is_valid(tmp_path: Path) -> None:
@@ -69,6 +90,12 @@ def test_a_state_machine_on_base_uses_the_stake_on_ethereum(tmp_path: Path) -> N
         ({"operator_sets": [SET, SET]}, "operator set 1 is listed twice"),
         ({"operator_sets": [SET | {"min_stake": 1.5}]}, "expected a whole number"),
         ({"fees": {"phase_fee": 2**96}}, "phase_fee"),
+        ({"fees": {"gas_deposit": 1}}, "`gas_deposit` applies only with"),
+        ({"fees": {"at_cost": True, "max_gas_price": 0}}, "`max_gas_price` is 0"),
+        *(
+            ({"fees": {"at_cost": True, name: A if name == "token" else 1}}, f"remove `{name}`")
+            for name in ("token", "submitter_bounty", "gas_rate", "stream_gas_allowance", "stream_period_s")
+        ),
         ({"operator_sets": [SET | {"min_stake": 0}]}, "min_stake"),
         ({"aggregators": [A, A]}, "listed twice"),
         ({"timelock_delay_s": 0}, "timelock_delay_s"),

@@ -1,0 +1,104 @@
+"""`hourglass avs apply` replaces an AVS's fee vault with one of the other kind."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from avs_launch import EARLIER_FEES, Launch, changes, start_launch, waits
+from real_safe import RealSafe
+
+from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.deployment import MACHINE
+from hourglass.errors import ConfigError
+
+pytestmark = pytest.mark.processes
+
+
+@pytest.fixture
+async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
+    async with start_launch(tmp_path) as started:
+        started.edit(chains=[], slashing=None, fees=EARLIER_FEES)
+        yield started
+
+
+def contracts(plan: Any) -> Any:
+    return plan["chains"][0]["contracts"]
+
+
+def notes(plan: Any) -> str:
+    return " ".join(note["detail"] for note in plan["notes"])
+
+
+async def connected_vault(launch: Launch) -> str:
+    return str(await launch.view(MACHINE, contracts(await launch.plan())["state_machine"], "feeVault"))
+
+
+async def test_a_safe_moves_to_the_at_cost_vault_through_the_timelock_and_back(launch: Launch) -> None:
+    safe = await RealSafe.deploy(launch.source)
+    launch.edit(owner=str(safe.address))
+    await launch.settle(safe)
+    unchanged, earlier = await launch.plan(), await connected_vault(launch)
+    assert changes(unchanged) == []
+    assert "at_cost: true" in notes(unchanged)
+
+    launch.edit(fees=DEFAULT_FEES)
+    plan = await launch.plan()
+    assert [change.split()[0] for change in changes(plan)] == ["deploy"] * 4 + ["set", "charge"]
+    assert f"finish in the vault {earlier}" in notes(plan)
+    assert "Consider lower prices" not in notes(plan)
+    assert "must send" not in notes(plan), "the default quote is below the earlier default fee"
+    await safe.execute_file((await launch.apply())["batches"][0]["file"])
+    held = await launch.apply()
+    assert (waits(held), held["sent"], await connected_vault(launch)) == ([(31_337, "timelock")], [], earlier)
+    await launch.settle(safe)
+
+    done = await launch.plan()
+    assert (changes(done), contracts(done)) == ([], contracts(plan))
+    assert "vault" not in notes(done)
+    assert await connected_vault(launch) == contracts(plan)["fee_vault"] != earlier
+    assert (await launch.view("AtCostVault", contracts(plan)["fee_vault"], "terms"))[0] == 2 * 10**13
+    recorded = yaml.safe_load(launch.file.with_suffix(".lock").read_text())["chains"][31_337]
+    assert recorded["contracts"] | recorded["vault_modules"] == contracts(plan)
+
+    launch.edit(fees=EARLIER_FEES)
+    with pytest.raises(ConfigError, match="`fees` lacks `at_cost`"):
+        await launch.plan()
+    launch.edit(fees=EARLIER_FEES | {"at_cost": False})
+    back = await launch.plan()
+    assert changes(back) == [f"charge fees through {earlier}"]
+    assert "has no budgets" in notes(back)
+    await launch.settle(safe)
+    assert await connected_vault(launch) == earlier
+
+
+async def test_the_plan_warns_of_what_a_swap_would_break_and_the_owner_can_abandon_it(launch: Launch) -> None:
+    await launch.settle()
+    earlier, chain = await connected_vault(launch), launch.settings()["chain"]
+    owner = (
+        "--network",
+        str(launch.file.with_name("network.yaml")),
+        "--key",
+        str(launch.file.with_name("owner.key")),
+    )
+    pricer = await launch.command("deploy", "load-pricer", "--floor", "0.05", "--ceiling", "0.1", *owner)
+    kept = {
+        "at_cost": True,
+        "phase_fee": "0.05 ether",
+        "max_gas_price": "50 gwei",
+        "pricer": pricer["load pricer"],
+    }
+    launch.edit(fees=kept)
+    warned = notes(await launch.plan())
+    for text in (f"load of the vault {earlier}", "must send 0.09 ETH", "`phase_fee` is 0.05 ETH", "50 gwei"):
+        assert text in warned
+
+    launch.edit(chain=chain | {"contracts": {"fee_vault": earlier}})
+    with pytest.raises(ConfigError, match="Remove the address to replace the vault"):
+        await launch.plan()
+    launch.edit(chain=chain)
+    assert len((await launch.apply())["sent"]) == 4
+    launch.edit(fees=EARLIER_FEES)
+    abandoned = await launch.plan()
+    assert (changes(abandoned), contracts(abandoned)["fee_vault"]) == ([], earlier)
