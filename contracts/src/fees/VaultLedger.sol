@@ -310,7 +310,7 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         return uint256(pool.operators) + pool.aggregators + pool.protocol;
     }
 
-    function _roomIn(Pool storage pool) internal view returns (uint256) {
+    function _roomIn(Pool memory pool) internal pure returns (uint256) {
         return type(uint72).max - _totalOf(pool);
     }
 

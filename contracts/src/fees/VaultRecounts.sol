@@ -3,6 +3,7 @@ pragma solidity ^0.8.30;
 
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
+import {ICertificateVerifier} from "../interfaces/ICertificateVerifier.sol";
 import {IStreamMeter} from "../interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
 import {Certificates} from "../libraries/Certificates.sol";
@@ -53,7 +54,8 @@ contract VaultRecounts is VaultLedger {
     }
 
     /// @notice Changes a stream's charge to the number of ticks that the certificates prove. Anyone may raise the charge
-    /// until the refund. A listed aggregator may lower it once, within the window after the stream's result.
+    /// until the refund. A listed aggregator may lower it once, within the window after the stream's result, unless
+    /// the operator table goes stale within half a window.
     /// @dev An aggregator is reimbursed once for each stream, if the recount moves more than it costs or corrects
     /// another. A recount that lowers the charge is reimbursed from the refund, and only if nobody corrects it.
     /// Requirements: the attempt has ended (StreamNotOver); the ticks are certified (TickNotCertified), ordered
@@ -134,11 +136,25 @@ contract VaultRecounts is VaultLedger {
             end = Math.min(end, _lastSecondOfYesterday());
             charge.earlierTicks = _dueTicks(phase.startedAt, phase.deadline, stream.interval, end);
             if (resultAt != 0) {
-                (charge.ticks, charge.lowerUntil) = (charge.dueTicks, resultAt + _terms[escrow.termsId].window);
+                charge.ticks = charge.dueTicks;
+                charge.lowerUntil = _lowerUntil(phase, resultAt, _terms[escrow.termsId].window);
             }
         }
         Count storage count = _counts[keccak256(abi.encode(id))];
         if (count.exists) (charge.ticks, charge.lowerUntil, charge.isRecounted) = (count.ticks, 0, true);
+    }
+
+    /// @dev The verifier rejects a stale table's certificates, so a false recount could not be corrected with them. Half
+    /// a window is kept free for that.
+    function _lowerUntil(Types.PhaseView memory phase, uint256 resultAt, uint256 window)
+        private
+        view
+        returns (uint256)
+    {
+        uint256 staleness = ICertificateVerifier(TickCertificates.verifierOf(machine, phase))
+            .maxOperatorTableStaleness(TickCertificates.operatorSetOf(phase));
+        if (staleness == 0) return resultAt + window;
+        return Math.min(resultAt + window, Math.saturatingSub(phase.referenceTimestamp + staleness, window / 2));
     }
 
     function _endWithoutResult(IStreamMeter.StreamId calldata id, Types.PhaseView memory phase)

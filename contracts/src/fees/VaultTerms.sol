@@ -48,12 +48,13 @@ abstract contract VaultTerms is VaultLedger {
     }
 
     /// @notice Returns the terms with this number in the form that all fee vaults share.
+    /// @dev `gasRate` is zero, because the phase fee pays for no gas. A LoadPricer would otherwise charge gas twice.
     function scheduleAt(uint32 scheduleId) public view returns (FeeSchedule memory found) {
         if (scheduleId == 0 || scheduleId > _shared.lastTermsId) return found;
-        Terms storage at = _terms[uint16(scheduleId)];
-        (found.workflowFee, found.pricer, found.phaseFee) = (at.workflowFee, at.pricer, at.phaseFee);
-        (found.protocolRecipient, found.protocolBps) = (at.protocolRecipient, at.protocolBps);
-        (found.maxGasPrice, found.gasRate) = (at.maxGasPrice, 1 ether);
+        Terms storage stored = _terms[uint16(scheduleId)];
+        (found.workflowFee, found.pricer, found.phaseFee) = (stored.workflowFee, stored.pricer, stored.phaseFee);
+        (found.protocolRecipient, found.protocolBps) = (stored.protocolRecipient, stored.protocolBps);
+        found.maxGasPrice = stored.maxGasPrice;
     }
 
     /// @notice Returns the number of terms, including the initial ones.
