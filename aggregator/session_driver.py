@@ -469,7 +469,7 @@ class SessionDriver:
                 await self.edges.proofs.strip_stored_proofs(terms, certificate),
                 effect.is_contested,
                 gas_profile_key=_gas_estimate_key(terms, certificate),
-                is_deadline_near=_is_deadline_near(terms, self.session.chain_time),
+                is_deadline_near=is_deadline_near(terms, self.session.chain_time),
             )
         with suppress(ChainError):  # `send` has already reported the failure to the session
             await self.send(call)
@@ -555,7 +555,8 @@ def _response_size(response: ResponseEvent) -> int:
             )
 
 
-def _is_deadline_near(terms: AttemptContext, now: ChainTime) -> bool:
+def is_deadline_near(terms: AttemptContext, now: ChainTime) -> bool:
+    """Return True if a result should offer the market's tip."""
     # A short timeout alone must not make aggregators pay a tip that nobody reimburses.
     return terms.started.deadline - now <= min(NEAR_DEADLINE_S, terms.phase.timeout_s / 2)
 

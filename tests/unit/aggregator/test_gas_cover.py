@@ -10,6 +10,7 @@ from waiting import on_virtual_time
 
 from aggregator.config import AggregatorConfig
 from aggregator.gas_cover import HELD_TTL_S, MAX_TIMEOUT_DELAY_S, GasCover
+from aggregator.session_driver import is_deadline_near
 from hourglass.certificate.certificates import Certificate
 from hourglass.chain.calls import Batch, Call, CheckPhaseTimeout, FeeQuote, Receipt, SubmitPhaseResult
 from hourglass.chain.fees.at_cost import Cover
@@ -20,7 +21,15 @@ from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
-from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, Round, WorkflowId
+from hourglass.workflow.identifiers import (
+    Address,
+    BlockNumber,
+    ChainTime,
+    ExecutionId,
+    PhaseIndex,
+    Round,
+    WorkflowId,
+)
 
 ETHER, GWEI, GAS = 10**18, 10**9, 400_000
 CAP = 500 * GWEI
@@ -175,3 +184,13 @@ def test_only_an_unset_deliver_unpaid_depends_on_the_vault(
     settings: dict[str, Any], only_paid: bool | None
 ) -> None:
     assert AggregatorConfig.model_construct(**settings).only_paid_deliveries is only_paid
+
+
+@pytest.mark.parametrize(
+    ("timeout_s", "left_s", "is_near"), [(600, 61, False), (600, 60, True), (40, 35, False), (40, 15, True)]
+)
+def test_a_short_timeout_alone_does_not_make_a_deadline_near(
+    timeout_s: int, left_s: int, is_near: bool
+) -> None:
+    terms = Mock(started=Mock(deadline=1_000), phase=Mock(timeout_s=timeout_s))
+    assert is_deadline_near(terms, ChainTime(1_000 - left_s)) is is_near
