@@ -83,7 +83,7 @@ async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
         operators = tuple(replace(operator, workflows=(), releases={}) for operator in plan.operators)
         async with start_local(replace(plan, operators=operators, free_feeds=False), prepare=prepare):
             (publish,) = commands[1:]
-            await follow([*publish[: publish.index("--deposit")], "--yes"])
+            await follow([*publish, "--yes"])
             feed = json.loads((project / "addresses.json").read_text("utf-8"))[str(CHAIN_ID)]["Feed"]
 
             async def read_price() -> str:

@@ -101,7 +101,7 @@ def _split_fields(parts: list[TopUp]) -> dict[str, Any]:
         limit = "" if part.per_day is None else f", up to {ETHER.format_amount(part.per_day)} a day"
         return f"{part.account}: {ETHER.format_amount(part.deposited)}{limit}"
 
-    return {"split": [describe(part) for part in parts]} if parts else {}
+    return {"split": "; ".join(map(describe, parts))} if parts else {}
 
 
 async def _deposit_with_budget(

@@ -112,6 +112,8 @@ def destination_budget(funding: FundingConfig, chain_id: int) -> GasBudget | Non
         return gas if has_own_deposit(gas) else None
     if has_own_deposit(funding.gas_by_chain.get(chain_id)):
         return gas
+    if gas is not None and chain_id not in funding.gas_by_chain and amounts.per_day is not None:
+        gas = gas.model_copy(update={"per_day": None})  # The chain's own setting is more specific.
     return _refine(gas or GasBudget(), amounts.deposit, amounts.per_day)
 
 

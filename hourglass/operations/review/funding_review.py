@@ -7,7 +7,13 @@ from typing import Any
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
-from hourglass.operations.review.forecast import SPIKE_BASE_FEE_WEI, Forecast, Service, forecast
+from hourglass.operations.review.forecast import (
+    ADVICE_MARGIN,
+    SPIKE_BASE_FEE_WEI,
+    Forecast,
+    Service,
+    forecast,
+)
 from hourglass.operations.review.monthly_costs import MONTH_DAYS, Tariff
 from hourglass.workflow.definition_warnings import Finding, Severity
 
@@ -82,7 +88,8 @@ class FundingReview:
         found = self.forecast
         if self._budget < found.least_budget:
             return f"leaves gaps in the service, which needs at least {_format(found.least_budget)}"
-        if self._budget < found.advised_budget:
+        # The advice moves with the gas price, so a budget may use up its margin.
+        if self._budget * ADVICE_MARGIN < found.advised_budget:
             return f"may stop the service until midnight UTC on a busy day, or at {format_gwei(SPIKE_BASE_FEE_WEI)}"
         return ""
 

@@ -217,12 +217,16 @@ class ScheduleCreator:
         spenders = [each.address for each in created]
         deliveries = await open_deliveries(account.chain, account.network.chain)
         if deliveries is not None and self.creator == account.address:
-            consumers = [
-                await deliveries.get_consumer(workflow.workflow_id, PhaseIndex(index))
+            # A registered definition does not name its consumers.
+            phases = [
+                replace(
+                    phase, consumer=await deliveries.get_consumer(workflow.workflow_id, PhaseIndex(index))
+                )
                 for index, phase in enumerate(definition.phases)
-                if not phase.is_stream
             ]
-            if any(consumers) and await lacks_allowance(vault, account.address, deliveries.address):
+            definition = replace(definition, phases=tuple(phases))
+            has_results = any(phase.consumer is not None and not phase.is_stream for phase in phases)
+            if has_results and await lacks_allowance(vault, account.address, deliveries.address):
                 spenders.append(deliveries.address)
         await sponsor(account, vault, spenders)
         service = Service(definition, starts.times, len(starts.events) + len(starts.results))
