@@ -86,7 +86,7 @@ async def test_real_nodes_charge_the_benchmarks_bill_within_a_tenth(tmp_path: Pa
     with local_network(tmp_path / "keeper", fees=True, options=("--block-time", str(BLOCK_S))) as shell:
         real = await bill_of_nodes(shell)
     expected = await bill_of_benchmark(tmp_path / "benchmark")
-    print(
+    print(  # noqa: T201
         f"{ACTIONS} upkeeps cost {real / 1e18:.6f} ether with real nodes, and {expected / 1e18:.6f} in the benchmark"
     )
     assert real == pytest.approx(expected, rel=0.1)
