@@ -54,10 +54,11 @@ async def describe_swap(site: Site, fees: FeesConfig, replaced: Address) -> Asyn
     """Yield what the owner should know before the state machine leaves the vault `replaced`."""
     was_at_cost = await AtCostVault.at(site.chain, replaced) is not None
     yield (
-        f"Running executions finish in the vault {replaced}. Balances, allowances and unclaimed pay stay there. "
-        "After the switch, each author runs `hourglass fees withdraw`, which also recovers its schedules' refunds, and "
-        "funds the new vault with `hourglass fees deposit` and, for deliveries, `hourglass fees allow`. Operators run "
-        "`hourglass fees claim` and `hourglass fees withdraw` once more."
+        f"Running executions finish in the vault {replaced}. Balances, allowances and unclaimed pay stay there. For "
+        "its deliveries to be paid without a gap, each author runs `hourglass fees deposit` and `hourglass fees allow` "
+        f"with `--vault {site.addresses['fee_vault']}` once that vault is deployed. After the switch, `hourglass fees "
+        f"withdraw --vault {replaced}` returns a balance, and the refunds of the account's schedules. Operators run "
+        "`hourglass fees claim` before it."
     )
     if fees.at_cost and not was_at_cost:
         yield (

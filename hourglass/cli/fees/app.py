@@ -25,14 +25,14 @@ from hourglass.cli.fees.show import show
 from hourglass.cli.fees.vaults import (
     NO_TOKEN,
     VaultOption,
-    find_all_vaults,
     find_paid_vault,
+    find_vault,
     find_vault_with_allowances,
 )
 from hourglass.extensions.fees.earlier.stream_bills import StreamBill
 from hourglass.operations.pay.bills import ExecutionBill
 from hourglass.operations.pay.claims import refund_stream
-from hourglass.operations.pay.credit import withdraw_credit
+from hourglass.operations.pay.credit import find_reachable_vaults, withdraw_credit
 from hourglass.operations.pay.schedule_refunds import collect_schedule_refund, find_schedule_refunds
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ExecutionId
@@ -128,7 +128,10 @@ async def withdraw(
     )
     payer = await context.payer()
     with show_progress("Finding the credit"):
-        vaults, current = await find_all_vaults(payer.chain, vault), await FeeVault.find(payer.chain)
+        vaults = ([] if vault else await find_reachable_vaults(payer)) or [
+            await find_vault(payer.chain, vault)
+        ]
+        current = await FeeVault.find(payer.chain)
         replaced = [found for found in vaults if current is None or found.address != current.address]
         refunds = await find_schedule_refunds(payer.chain, payer.network.chain, replaced, payer.address)
     rows = []

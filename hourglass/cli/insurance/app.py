@@ -29,7 +29,7 @@ from hourglass.extensions.insurance.contract import (
     EvmCover,
     build_account_call,
 )
-from hourglass.operations.pay.credit import find_vaults, read_credits
+from hourglass.operations.pay.credit import find_reachable_vaults, read_credits
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.insurance import require_announced, warn_about_withdrawn
 from hourglass.reasons import Reason
@@ -286,7 +286,7 @@ async def _collect_fees(payer: Payer, vault_address: str | None) -> list[str]:
     vaults = (
         [FeeVault(chain, parse_address_argument(vault_address))]
         if vault_address
-        else await find_vaults(chain)
+        else await find_reachable_vaults(payer)
     )
     for credit in await read_credits(vaults, account):
         arguments = str(credit.vault.address), str(credit.token or ZERO_ADDRESS)

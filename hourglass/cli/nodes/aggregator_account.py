@@ -13,7 +13,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import ChainError
-from hourglass.operations.pay.credit import find_vaults
+from hourglass.operations.pay.credit import find_reachable_vaults
 from hourglass.operations.payer import Payer
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
@@ -108,7 +108,7 @@ async def _transfer_funds(admin: Payer, former: SigningAccount, new: Address) ->
     if await chain.next_nonce(address) != await chain.mined_nonce(address):
         raise invalid_config_error(f"{address} has pending transactions: wait until they are mined.")
     sender = create_payer(former, chain, admin.network, admin.progress).sender
-    for vault in await find_vaults(chain):
+    for vault in await find_reachable_vaults(admin):
         for token in await vault.tokens():
             if await vault.credit(token, address):
                 await await_with_progress(

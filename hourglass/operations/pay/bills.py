@@ -16,7 +16,7 @@ from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Attempt, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.series import interval_of
 
 BPS = 10_000
@@ -107,7 +107,7 @@ class ExecutionBill:
         chain = self.vault.chain
         phase, last = await chain.phase(self.execution, PhaseIndex(0)), (await chain.head()).number
         # The first phase's block is the execution's, unless that phase waited or was retried.
-        for first in (phase.started_block if phase else 0, await chain.start_block()):
+        for first in (phase.started_block if phase else BlockNumber(0), await chain.start_block()):
             if first and [event async for event in self.vault.events("Locked", first, first, self.execution)]:
                 break
         names = "Locked", "ResultPaid", "Recounted", "Rebated", "GasPaid", "EscrowReturned"

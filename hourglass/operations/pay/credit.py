@@ -7,6 +7,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.errors import ChainError
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address
 
@@ -29,6 +30,19 @@ async def find_vaults(chain: EvmChain) -> list[FeeVault]:
     if current is not None and current not in vaults:
         vaults.append(current)
     return [await AtCostVault.at(chain, vault.address) or vault for vault in vaults]
+
+
+async def find_reachable_vaults(payer: Payer) -> list[FeeVault]:
+    """Return `find_vaults`, or only the current vault if the search fails, so that it never blocks a withdrawal."""
+    try:
+        return await find_vaults(payer.chain)
+    except ChainError as error:
+        if (current := await FeeVault.find(payer.chain)) is None:
+            raise
+        payer.progress.note(
+            f"! Replaced vaults may hold more credit, but the search for them failed. {error}"
+        )
+        return [await AtCostVault.at(payer.chain, current.address) or current]
 
 
 async def read_credits(vaults: Iterable[FeeVault], *accounts: Address) -> list[Credit]:

@@ -13,11 +13,12 @@ from shared_chain import SharedChain, evm
 
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract
+from hourglass.chain.event_reader import EventReader
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.pools import DAY_S, Pools
 from hourglass.chain.fees.tokens import ETHER as CURRENCY
 from hourglass.client import Client
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.pay.earnings import find_pending_shares
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, OPERATORS, SECOND, THIRD_PARTY, TWO_PHASES, WEIGHTS
@@ -129,6 +130,20 @@ async def test_a_budget_is_refused_for_another_account_and_by_an_earlier_vault(m
     await market.install_at_cost()
     with pytest.raises(ConfigError, match="omit --per-day"):
         await market.run("deposit", "1", "--per-day", "1", "--to", str(OPERATORS[0]))
+
+
+async def test_a_balance_is_shown_and_withdrawn_although_the_endpoint_serves_no_logs(
+    market: Market, vault: AtCostVault, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def refuse(*_: object) -> None:
+        raise ChainError(Reason.ENDPOINT_REFUSED, "eth_getLogs is disabled.")
+
+    await market.ask("fees", "deposit", "1")
+    monkeypatch.setattr(EventReader, "logs_matching", refuse)
+    assert (await market.ask("fees", "show"))["credit in ether"] == "1 ETH"
+    ran = await market.run("withdraw")
+    assert "Replaced vaults may hold more" in ran.stderr
+    assert await vault.credit(None, market.world.admin.address) == 0
 
 
 async def test_the_client_pays_from_the_balance_and_sponsors_deliveries_unless_a_limit_was_set(
