@@ -366,6 +366,15 @@ groups:
           summary: "The deposit of schedule {{ $labels.schedule }} runs out in {{ $value | humanizeDuration }}."
           description: "Without funds, a schedule or renewal account cannot start executions. Its owner, {{ $labels.owner }}, can add ether with `hourglass fees deposit`, or with `hourglass schedule deposit` if it has its own deposit."
 
+      - alert: HourglassFeesOverdue
+        expr: >-
+          hourglass_aggregator_fees_overdue_seconds > 21600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A {{ $labels.call }} from the fee vault has been due for {{ $value | humanizeDuration }}."
+          description: "Operators stay unpaid, or a payer's ether stays locked. The log of {{ $labels.instance }} has the cause, in lines of the kind `payouts` or `lock refunds`. Check the account's balance and spending limits."
+
       - alert: HourglassClockWrong
         expr: >-
           hourglass_agent_clock_ahead_seconds > 15 or hourglass_aggregator_clock_ahead_seconds > 15 or hourglass_agent_clock_ahead_seconds < -15 or hourglass_aggregator_clock_ahead_seconds < -15

@@ -469,6 +469,23 @@ tests:
               description: "Without funds, a schedule or renewal account cannot start executions. Its owner, 0x02, can add ether with `hourglass fees deposit`, or with `hourglass schedule deposit` if it has its own deposit."
       - {eval_time: 25m, alertname: HourglassScheduleRunsDry, exp_alerts: []}
 
+  - name: a payout is a day overdue until it is sent, and a refund only an hour
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_fees_overdue_seconds{instance="a", call="payout"}
+        values: "86400x15 0x15"
+      - series: hourglass_aggregator_fees_overdue_seconds{instance="a", call="refund"}
+        values: "3600x30"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: HourglassFeesOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, call: payout}
+            exp_annotations:
+              summary: "A payout from the fee vault has been due for 1d 0h 0m 0s."
+              description: "Operators stay unpaid, or a payer's ether stays locked. The log of a has the cause, in lines of the kind `payouts` or `lock refunds`. Check the account's balance and spending limits."
+      - {eval_time: 25m, alertname: HourglassFeesOverdue, exp_alerts: []}
+
   - name: the bus's certificate expires in two weeks, until somebody renews it
     interval: 1m
     input_series:

@@ -37,6 +37,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import open_remot
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.extension import DestinationChain
 from hourglass.extensions.fees.earlier.meters import EvmMeters
+from hourglass.extensions.fees.record_store import FolderStore
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
@@ -141,6 +142,7 @@ async def open_contracts(
         schedule_creations=None if schedules is None else schedules.creation_tracker,
         renewals=open_renewals(chain, config.chain),
         meters=EvmMeters(chain),
+        fee_records=FolderStore(),
     )
     return contracts, extensions
 

@@ -1,10 +1,14 @@
 """The transactions that an aggregator sends to an `AtCostVault`."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Self
 
 from hourglass.chain.calls import CallContract
-from hourglass.workflow.identifiers import ExecutionId
+from hourglass.chain.port import Chain
+from hourglass.workflow.identifiers import Address, ExecutionId
+
+SPARE_GAS = 150_000
+"""Covers `TRANSFER_GAS` in VaultPayouts.sol, and the sender's reimbursement, which a simulation skips."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,12 +46,28 @@ class SealPool(VaultCall):
 
 
 @dataclass(frozen=True, slots=True)
-class PayOut(VaultCall):
+class PaymentCall(VaultCall):
+    """A call that pays operators. The vault demands spare gas before each payment, which no estimate shows."""
+
+    used_gas: int = field(default=0, kw_only=True, compare=False)
+
+    async def simulated(self, chain: Chain, sender: Address) -> Self:
+        """Return the call with the gas that it uses. Raises ChainError."""
+        return replace(self, used_gas=await chain.estimate_gas(self, sender))
+
+    @property
+    def min_gas(self) -> int:
+        """The gas that the call uses, and the spare gas."""
+        return self.used_gas + SPARE_GAS
+
+
+@dataclass(frozen=True, slots=True)
+class PayOut(PaymentCall):
     """A `payOut` call."""
 
 
 @dataclass(frozen=True, slots=True)
-class CorrectAbsences(VaultCall):
+class CorrectAbsences(PaymentCall):
     """A `correct` call."""
 
     is_essential = True

@@ -82,7 +82,8 @@ class CorrectionWork(VaultWork[OpenReport]):
             # Check again, because a reorg can undo a correction.
             self.wait_until(item, min(report.until, self.chain_time + DAY_S))
         elif self.is_my_turn(item, report.pool, tuple(absences)):
-            await self.send(CorrectAbsences.of(vault.pools.build_correct_call(report, own)))
+            call = CorrectAbsences.of(vault.pools.build_correct_call(report, own))
+            await self.send(await call.simulated(self.chain, self.turns.me))
             item.progress.mark_done(self.now)
             log.warning("corrected absences that another aggregator overstated", **self.log_fields(item))
 

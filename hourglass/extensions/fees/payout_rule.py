@@ -7,8 +7,10 @@ from hourglass.chain.fees.pools import DAY_S, PAGE_SIZE, Pool
 USUAL_DIVISOR, OLD_DIVISOR = 10, 2
 """A payout's gas may take a tenth of a pool, and half of an old one. The vault rejects more than half."""
 OLD_DAYS = 28
-SHARED_BASE_GAS, SHARED_OPERATOR_GAS = 80_000, 20_000
-"""The part of a payout's gas that all recipients bear. See `_setAsideGas` in VaultPayouts.sol."""
+SHARED_BASE_GAS, SHARED_OPERATOR_GAS, AGGREGATORS_DIVISOR = 110_000, 28_000, 4
+"""Operators and the AVS bear this much gas, less a quarter of the aggregators' earnings. See VaultPayouts.sol."""
+LOSS_DIVISOR = 3
+"""The aggregators accept the loss of a third of the gas. They earn nothing from a pool that has only renewals."""
 PAGE_GAS, OPERATOR_GAS = 150_000, 25_000
 """The usual gas of a payout, for when no call can be simulated."""
 
@@ -20,7 +22,7 @@ class Verdict(Enum):
     TOO_SMALL = "too small"
     """The gas would take too much of the pool."""
     LOSS = "loss"
-    """The aggregators would get less than the gas costs."""
+    """The aggregators would get back too little of the gas."""
 
 
 def usual_payout_gas(table_size: int) -> int:
@@ -55,5 +57,12 @@ def judge_payout(
         return Verdict.TOO_SMALL
     refunded = gas_price_wei if max_gas_price_wei is None else min(gas_price_wei, max_gas_price_wei)
     shared_cost = (SHARED_BASE_GAS + SHARED_OPERATOR_GAS * table_size) * refunded
-    from_others = (pool.operators + pool.protocol) * shared_cost // pool.total
-    return Verdict.PAY if pool.aggregators + shared_wei + from_others >= cost else Verdict.LOSS
+    from_others = max(shared_cost - pool.aggregators // AGGREGATORS_DIVISOR, 0)
+    if OLD_DIVISOR * from_others > pool.operators + pool.protocol:
+        return Verdict.TOO_SMALL
+    return Verdict.PAY if is_bearable(cost, pool.aggregators + shared_wei + from_others) else Verdict.LOSS
+
+
+def is_bearable(cost_wei: int, income_wei: int) -> bool:
+    """Return True if the aggregators' income from a payout covers enough of its cost."""
+    return income_wei >= cost_wei - cost_wei // LOSS_DIVISOR

@@ -9,7 +9,13 @@ from aggregator.session_driver import SendCall
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.fees.pools import DAY_S, PAGE_SIZE, Earnings, Pool, PoolTable
 from hourglass.extensions.fees.calls import PayOut, SealPool
-from hourglass.extensions.fees.payout_rule import USUAL_DIVISOR, Verdict, judge_payout, usual_payout_gas
+from hourglass.extensions.fees.payout_rule import (
+    USUAL_DIVISOR,
+    Verdict,
+    is_bearable,
+    judge_payout,
+    usual_payout_gas,
+)
 from hourglass.extensions.fees.records import GROWING
 from hourglass.extensions.fees.vault_watch import Vault, VaultWatch
 from hourglass.extensions.fees.vault_work import VaultItem, VaultWork, backed_off_interval_s
@@ -60,7 +66,7 @@ class PayoutWork(VaultWork[UnpaidPool]):
         pool, is_growing = earnings.set_aside or earnings.open, earnings.set_aside is None
         if is_growing and not pool.total:
             item.owed_since = item.awaited_hold = None
-            if await self.is_final(item) and not item.is_woken:
+            if await self.is_final(item):
                 del self.pools[item.vault.address, item.table]
             return
         item.done_by = None
@@ -92,6 +98,8 @@ class PayoutWork(VaultWork[UnpaidPool]):
         await self.watch.search()
         since_day = GROWING if earnings.set_aside is None else pool.since_day
         tally = self.watch.attendance.records.tally_of(vault.address, table.key, since_day)
+        if not self.is_my_turn(item, table.key, (pool.since_day, first, needs_seal), not tally.has_sample):
+            return
         call: PayOut | SealPool
         if needs_seal:
             missed, call = {}, SealPool.of(vault.pools.build_seal_call(table))
@@ -99,21 +107,16 @@ class PayoutWork(VaultWork[UnpaidPool]):
         else:
             is_ecdsa = table.curve == CurveType.ECDSA
             missed = tally.report(pool.operators + pool.protocol, len(self.turns.allowlist), is_ecdsa)
-            call = PayOut.of(vault.pools.build_payout_call(table, members, first, missed))
-            gas = 0
-        step = pool.since_day, first, needs_seal
-        if not self.is_my_turn(item, table.key, step, goes_last=not tally.has_sample):
-            return
-        gas = (
-            gas
-            or await self.chain.estimate_gas(call, self.turns.me) * max(size - first, PAGE_SIZE) // PAGE_SIZE
-        )
+            page = PayOut.of(vault.pools.build_payout_call(table, members, first, missed))
+            call = await page.simulated(self.chain, self.turns.me)
+            gas = call.used_gas * max(size - first, PAGE_SIZE) // PAGE_SIZE
         if not await self._is_affordable(item, pool, size, gas, price, is_begun=bool(first)):
             self._wait_for_more(item, pool, is_owed=bool(first) or gas * price * USUAL_DIVISOR <= pool.total)
             return
         await self.send(call)
         item.owed_since = None
         item.progress.reset(self.now)
+        item.progress.mark_done(self.now)
         self.watch.request_search()
         event = "sealed a pool" if needs_seal else "paid a page of a pool"
         log.info(event, first=first, absences=missed, **self.log_fields(item))
@@ -124,7 +127,7 @@ class PayoutWork(VaultWork[UnpaidPool]):
         shared = await item.vault.pools.shared_earnings()
         if is_begun:
             # The first page has moved the others' part of the gas to the aggregators.
-            return gas * price <= pool.aggregators + shared
+            return is_bearable(gas * price, pool.aggregators + shared)
         terms = item.vault.terms = await item.vault.reader.terms()
         verdict = judge_payout(
             pool,
@@ -138,6 +141,7 @@ class PayoutWork(VaultWork[UnpaidPool]):
         if verdict is not Verdict.PAY:
             log.info(
                 "a payout waits",
+                kind=self.name,
                 cause=verdict.value,
                 pool_wei=pool.total,
                 cost_wei=gas * price,

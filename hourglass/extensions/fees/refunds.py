@@ -56,7 +56,7 @@ class LockRefundWork(VaultWork[HeldLock]):
         due_at = await client.refund_due_at(item.execution)
         if due_at is None:
             item.owed_since = None
-            if await self.is_final(item) and not item.is_woken:
+            if await self.is_final(item):
                 del self.locks[item.execution]
             return
         item.done_by = None

@@ -88,8 +88,11 @@ class TickRecorder:
         slot, count = decision.slot, StreamValue.decode(decision.result).count
         signed = slot.tick, slot.round, decision.result, decision.certificate.encode()
         live.record.add_proof(Proof(slot.tick, count, signed), self.watching_since)
-        live.recent.add_decision(decision, loop_time())
         self.records.has_changed = True
+        # A network that has never had an `AtCostVault` spends no pairings here.
+        if not self.records.origin:
+            return
+        live.recent.add_decision(decision, loop_time())
         self._waiting[terms.slot] = live
         self._has_waiting.set()
 

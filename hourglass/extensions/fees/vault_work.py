@@ -10,10 +10,12 @@ from hourglass.chain.fees.pools import DAY_S, HOUR_S
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import cap_tip_to_refund
 from hourglass.chain.watcher import HeadAdvanced
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.fees.finality import last_final_block
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 
 RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=3_600.0)
+PAID_REVERT_S = 60
 RECHECK_S = 600
 """Seconds between two reads of finished work, until no reorg can undo it."""
 LEADER_TURNS = 2
@@ -62,6 +64,13 @@ class VaultWork(Work[Item]):
         """Keep the item due until the visit sets another time, so that a failure is retried."""
         item.is_woken, item.visit_at = False, 0
 
+    def schedule_retry(self, item: Item, error: ChainError) -> None:
+        """Schedule a retry. Each revert that cost gas makes the wait four times as long."""
+        super().schedule_retry(item, error)
+        if isinstance(error, RevertedError) and error.was_mined:
+            wait_s = min(PAID_REVERT_S * 4 ** min(item.progress.paid_failures - 1, 8), DAY_S)
+            item.progress.next_try = max(item.progress.next_try, self.now + wait_s)
+
     def wake(self, item: Item) -> None:
         """Visit the item as soon as possible."""
         item.is_woken, item.done_by = True, None
@@ -93,8 +102,8 @@ class VaultWork(Work[Item]):
 
     async def is_final(self, item: Item) -> bool:
         """Return True if no reorg can undo the item's finished work. Otherwise, schedule another visit."""
-        item.done_by = item.done_by or (await self.chain.head()).number
-        if await last_final_block(self.chain) >= item.done_by:
+        done_by = item.done_by = item.done_by or (await self.chain.head()).number
+        if await last_final_block(self.chain) >= done_by and not item.is_woken:
             return True
         self.wait_until(item, self.chain_time + RECHECK_S)
         return False

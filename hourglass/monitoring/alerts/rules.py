@@ -459,6 +459,15 @@ RULES = (
         "can add ether with `hourglass fees deposit`, or with `hourglass schedule deposit` if it has its own deposit.",
     ),
     Rule(
+        "HourglassFeesOverdue",
+        MetricSeries("hourglass_aggregator_fees_overdue_seconds") > 6 * HOUR_S,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "A {{ $labels.call }} from the fee vault has been due for {{ $value | humanizeDuration }}.",
+        "Operators stay unpaid, or a payer's ether stays locked. The log of {{ $labels.instance }} has the cause, in "
+        "lines of the kind `payouts` or `lock refunds`. Check the account's balance and spending limits.",
+    ),
+    Rule(
         "HourglassClockWrong",
         _any_node_condition("clock_ahead_seconds", lambda ahead: ahead > 15)
         | _any_node_condition("clock_ahead_seconds", lambda ahead: ahead < -15),
