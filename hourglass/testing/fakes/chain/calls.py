@@ -40,6 +40,7 @@ from hourglass.errors import DefinitionError, RevertedError
 from hourglass.testing.fakes.chain.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.testing.fakes.chain.at_cost.calls import perform_vault_call
 from hourglass.testing.fakes.chain.at_cost.executions import Executions
+from hourglass.testing.fakes.chain.at_cost.recounts import Recounts
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.cover_rules import CoverCall
@@ -139,6 +140,8 @@ class CallExecutor(CallState):
                 self.state = apply_submit_result(self.state, self.home, self.block, self.sender, call)
             case Batch(calls):
                 self._execute_batch(calls)
+            case CheckPhaseTimeout(execution, phase_index, vault) if vault == AT_COST_VAULT:
+                Recounts(self).time_out(execution, phase_index, self._perform_as_sender)
             case CheckPhaseTimeout(execution, phase_index):
                 self._time_out(execution, phase_index)
             case Trigger():

@@ -1,6 +1,6 @@
 """In-memory fake of the `ExecutionCover` insurance contract and its buyer accounts. No I/O.
 
-The fake has no fee vault, and does not check which conditions are insurable.
+The fake does not check which conditions are insurable.
 """
 
 from collections.abc import Callable
@@ -13,6 +13,7 @@ from hourglass.chain.calls import CallContract, CancelExecution, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.cover_state import COVER, Cover, CoverState, Offer, buyer_account_address
+from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.rules import latest_table, revert_error
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -99,7 +100,9 @@ class CoverCall:
             balance_wei=self._cover_state.balance_wei - (value_wei - premium),
             buyers={**self._cover_state.buyers, account: buyer},
         )
-        self.perform(account, ExecuteWorkflow(offer.workflow_id, payload))
+        state = self.progress.state
+        fee = min(value_wei - premium, quote_start(state, state.workflows[offer.workflow_id].definition))
+        self.perform(account, ExecuteWorkflow(offer.workflow_id, payload, fee))
         started = next(
             event for event in reversed(self.progress.events) if isinstance(event, WorkflowExecutionStarted)
         )

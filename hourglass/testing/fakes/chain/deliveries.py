@@ -1,14 +1,14 @@
-"""In-memory fake of the `Deliveries` client. It shares the state machine's ledger, so reorgs affect both contracts.
+"""In-memory fake of the `Deliveries` client. It shares the state machine's ledger, so reorgs affect both contracts."""
 
-The fake does not reimburse gas.
-"""
+from dataclasses import dataclass, field
+from typing import cast
 
-from dataclasses import dataclass
-
+from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import decode_delivery_revert
+from hourglass.extensions.delivery.contracts.payment import DeliveryPayments
 from hourglass.extensions.delivery.contracts.port import (
     DeliverResult,
     DeliveryArguments,
@@ -33,6 +33,12 @@ class MemoryDeliveries:
     """Fake `Deliveries` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
+    only_paid: bool | None = False
+    """As in `EvmDeliveries`. Only the fake `AtCostVault` reimburses deliveries."""
+    _payments: DeliveryPayments = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._payments = DeliveryPayments(cast(EvmChain, self.chain))
 
     @property
     def address(self) -> Address:
@@ -107,4 +113,7 @@ class MemoryDeliveries:
         workflow = head_block.state.executions[arguments.execution_id].workflow_id
         consumer = head_block.state.consumers[workflow, arguments.phase_index]
         assert consumer is not None
-        return DeliverResult(DELIVERIES, data, min_gas=DELIVER_OVERHEAD_GAS + gas_needed(consumer))
+        call = DeliverResult(DELIVERIES, data, min_gas=DELIVER_OVERHEAD_GAS + gas_needed(consumer))
+        if self.only_paid is False:
+            return call
+        return await self._payments.check(call, arguments, sender, after_pool, bool(self.only_paid))

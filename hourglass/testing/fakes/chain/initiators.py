@@ -2,7 +2,9 @@
 
 from dataclasses import dataclass
 
+from hourglass.testing.fakes.chain.at_cost.state import DAY_S
 from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
@@ -37,9 +39,12 @@ class MemoryInitiators:
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution paid a fee into the state machine's current fee vault."""
-        fees = self.chain.visible_state.fees
+        fees, at_cost = self.chain.visible_state.fees, self.chain.visible_state.at_cost
+        if at_cost.is_installed:
+            return execution_id in at_cost.escrows
         return fees.is_installed and execution_id in fees.deposits
 
     async def pays_for_deliveries(self, creator: Address) -> bool:
-        """Return False, because the fake chain does not reimburse delivery gas."""
-        return False
+        """Return True if the creator can still reimburse a delivery. Only the fake `AtCostVault` does so."""
+        vault, today = self.chain.visible_state.at_cost, self.chain.ledger.head.timestamp // DAY_S
+        return vault.is_installed and vault.available(creator, DELIVERIES, today) > 0

@@ -12,7 +12,7 @@ from hourglass.extensions.schedules.contracts.renewals import (
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedule_state import renewal_account_address
-from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.testing.fakes.chain.schedules import MemorySchedules, find_sponsor
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
 
@@ -30,12 +30,16 @@ class MemoryRenewals:
 
     async def account_of(self, creator: Address) -> RenewalAccount | None:
         """Return the creator's account, or None if the creator has none."""
-        state, address = (await self.chain.visible_head_with_state()).state, renewal_account_address(creator)
+        head, address = await self.chain.visible_head_with_state(), renewal_account_address(creator)
+        state = head.state
         stored = state.renewal_accounts.get(address)
         if stored is None:
             return None
         is_trusted = state.starts_for(creator, address)
-        return RenewalAccount(address, stored.limits, stored.balance_wei, stored.is_paused, is_trusted)
+        sponsor = find_sponsor(head, creator, address)
+        return RenewalAccount(
+            address, stored.limits, stored.balance_wei, stored.is_paused, is_trusted, sponsor
+        )
 
     async def quote_funding(self, account: Address, workflow: RegisteredWorkflow, payload: bytes) -> Funding:
         """Return the fee that an account would pay for an execution, and the account's refunds."""

@@ -1,13 +1,15 @@
 """In-memory fake of the `Schedules` client. It shares the state machine's ledger, so reorgs affect both contracts."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.budget import Funding, Usage
 from hourglass.extensions.schedules.contracts.errors import TERMINAL_ERRORS, check_gas_price
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
+from hourglass.extensions.schedules.contracts.overviews import apply_sponsor
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
     ScheduleOverview,
@@ -15,8 +17,9 @@ from hourglass.extensions.schedules.contracts.port import (
     StartRejection,
 )
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.at_cost.executions import Executions
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI, MemoryChain
-from hourglass.testing.fakes.chain.fee_rules import quote_execution
+from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import MinedBlock
 from hourglass.testing.fakes.chain.schedule_rules import overdue_phases
 from hourglass.testing.fakes.chain.schedule_state import (
@@ -25,10 +28,11 @@ from hourglass.testing.fakes.chain.schedule_state import (
     StoredSchedule,
     TimedScheduleState,
 )
+from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.schedules import Overlap, RecentSpending, Schedule
+from hourglass.workflow.schedules import DAY_S, Overlap, RecentSpending, Schedule
 
 
 @dataclass(slots=True)
@@ -74,9 +78,22 @@ class MemorySchedules(LogBasedSchedules):
 
     async def quote_funding(self, address: Address, workflow: RegisteredWorkflow) -> Funding:
         """Return an account's fee and refunds. The fake's fees do not depend on the payload."""
-        fees, definition = (await self.chain.visible_head_with_state()).state.fees, workflow.definition
-        credit_wei = fees.credits.get(address, 0)
-        return Funding(definition, quote_execution(fees, definition), fees.rate, credit_wei)
+        head, definition = await self.chain.visible_head_with_state(), workflow.definition
+        state, fee_wei = head.state, quote_start(head.state, definition)
+        if not state.at_cost.is_installed:
+            return Funding(definition, fee_wei, state.fees.rate, state.fees.credits.get(address, 0))
+        funding = Funding(
+            definition, fee_wei, None, state.at_cost.account(address).balance, state.at_cost.terms[-1]
+        )
+        stored = state.schedules.get(address) or state.renewal_accounts.get(address)
+        if stored is None or (sponsor := find_sponsor(head, stored.owner, address)) is None:
+            return funding
+        vault = Executions(CallState(self.chain.ledger.home, state, head.header, address))
+        try:
+            vault.check_start(stored.owner, definition, self.chain.ledger.base_fee_wei)
+        except RevertedError as error:
+            return replace(funding, sponsor=sponsor, obstacle=error.detail)
+        return replace(funding, sponsor=sponsor)
 
     async def minimum_event_value(self, schedule: Address) -> int | None:
         """Return the minimum value that an event schedule requires in the first word of an event's data.
@@ -124,6 +141,16 @@ class MemorySchedules(LogBasedSchedules):
         return call
 
 
+def find_sponsor(head: MinedBlock, owner: Address, account: Address) -> PayerAccount | None:
+    """Return the owner's balance and budget if they pay for this schedule or renewal account."""
+    if not head.state.at_cost.sponsors(owner, account):
+        return None
+    payer = head.state.at_cost.account(owner)
+    return PayerAccount(
+        payer.balance, payer.budget, payer.spent_on(head.header.timestamp // DAY_S), payer.running
+    )
+
+
 def _build_overview(
     address: Address, record: StoredSchedule, head_block: MinedBlock, gas_price_wei: int
 ) -> ScheduleOverview:
@@ -143,7 +170,8 @@ def _build_overview(
             awaits = EventSchedule(
                 address, record.workflow, events.emitter, topics, events.since, events.at_least
             )
-    return ScheduleOverview(
+    sponsor = find_sponsor(head_block, record.owner, address)
+    overview = ScheduleOverview(
         schedule=address,
         owner=record.owner,
         creator=record.creator,
@@ -155,13 +183,14 @@ def _build_overview(
         awaits=awaits,
         limits=record.limits,
         usage=usage,
-        due_at=_due_timestamp(record, head_block),
+        due_at=_due_timestamp(record, head_block) if record.balance_wei or sponsor else None,
     )
+    return overview if sponsor is None else apply_sponsor(overview, sponsor)
 
 
 def _due_timestamp(record: StoredSchedule, head_block: MinedBlock) -> int | None:
     """Return the timestamp of the occurrence that is due, or None, as `Schedules.due` does."""
-    if record.is_paused or not record.balance_wei or not isinstance(record.kind, TimedScheduleState):
+    if record.is_paused or not isinstance(record.kind, TimedScheduleState):
         return None
     before = None if record.last_execution is None else head_block.state.executions[record.last_execution]
     if (

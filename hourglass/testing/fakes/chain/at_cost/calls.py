@@ -29,7 +29,6 @@ from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, PhaseIndex
 
 MAX_PROTOCOL_BPS = 5_000
-ETHER = 10**18
 
 
 def perform_vault_call(
@@ -131,9 +130,7 @@ def _read(books: Executions, function: str, arguments: tuple[Any, ...]) -> tuple
             return ((vault.terms[number] if number < len(vault.terms) else Terms()).as_struct(),)
         case "schedule", ():
             prices = ZERO_ADDRESS, terms.workflow_fee, terms.pricer, terms.phase_fee
-            return (
-                (*prices, terms.protocol_recipient, terms.protocol_bps, terms.max_gas_price_wei, 0, ETHER),
-            )
+            return ((*prices, terms.protocol_recipient, terms.protocol_bps, terms.max_gas_price_wei, 0, 0),)
         case "quote", (workflow, _, _, phases):
             if workflow not in workflows:
                 return ZERO_ADDRESS, (terms.phase_fee + terms.gas_deposit) * phases

@@ -120,7 +120,11 @@ class Recounts(Balances):
                 due_ticks(started_at, started.deadline, interval_s, time)
                 for time in (end, min(end, yesterday))
             )
-            charge = Charge(result_at and due, due, price, result_at and result_at + terms.window_s, earlier)
+            lower_until = result_at and result_at + terms.window_s
+            if staleness_s := self.call.state.tables[started.operator_set][-1].max_staleness_s:
+                stale_at = started.reference_timestamp + staleness_s
+                lower_until = min(lower_until, max(stale_at - terms.window_s // 2, 0))
+            charge = Charge(result_at and due, due, price, lower_until, earlier)
         count = self.vault.counts.get(stream)
         return (
             charge if count is None else charge._replace(ticks=count.ticks, lower_until=0, is_recounted=True)
