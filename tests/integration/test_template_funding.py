@@ -106,9 +106,12 @@ async def test_the_keeper_makes_the_forecast_actions_until_its_budget_is_spent(t
         for _ in range(10):
             await upkeep(service, 240)
         assert (await account_of(service)).spent_today == pytest.approx(10 * found.action, rel=0.1)
-        with pytest.raises(AssertionError, match="BudgetSpent"):  # noqa: PT012
-            for _ in range(4):
-                await upkeep(service, 240)
+        while (await account_of(service)).available >= found.headroom:
+            await upkeep(service, 240)
+        assert len(service.sent[Step.DELIVERY]) - 1 <= 13
+        start = service.registered.workflow_id, service.schedule, b"", 2, found.base_fee_wei
+        with pytest.raises(RevertedError, match="BudgetSpent"):
+            await service.vault.check_start(service.registered.creator, *start)
         await next_day(service)
         await service.start()
 
