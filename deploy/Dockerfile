@@ -81,6 +81,8 @@ ENTRYPOINT ["tini", "--", "hourglass", "agent", "run"]
 CMD ["--config", "/etc/hourglass/agent.yaml"]
 
 FROM node AS aggregator
+# The home folder holds the cache, which keeps operators' attendance across restarts.
+VOLUME /var/lib/hourglass
 ENTRYPOINT ["tini", "--", "hourglass", "aggregator", "run"]
 CMD ["--config", "/etc/hourglass/aggregator.yaml"]
 

@@ -337,6 +337,13 @@ def test_each_aggregator_finds_an_account_of_its_own_and_no_other(helm: Helm) ->
     assert mount["subPathExpr"] == "$(POD_NAME)"
 
 
+def test_an_aggregator_can_write_its_cache_of_attendance(helm: Helm) -> None:
+    manifests = helm.render("aggregator")
+    (mount,) = (one for one in node(manifests)["volumeMounts"] if one["name"] == "cache")
+    assert mount == {"name": "cache", "mountPath": "/var/lib/hourglass/.cache"}
+    assert "cache" in {volume["name"] for volume in pod(manifests)["volumes"] if "emptyDir" in volume}
+
+
 def test_two_aggregators_with_one_account_are_refused(helm: Helm) -> None:
     assert "/accounts/secrets" in helm.refusal("aggregator", "--set", "accounts.secrets={same,same}")
 

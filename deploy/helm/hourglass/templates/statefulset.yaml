@@ -106,6 +106,10 @@ spec:
               readOnly: true
             - name: tmp
               mountPath: /tmp
+            {{- if eq $program "aggregator" }}
+            - name: cache
+              mountPath: /var/lib/hourglass/.cache
+            {{- end }}
             {{- if $keepsJournal }}
             - name: journal
               mountPath: /var/lib/hourglass
@@ -132,6 +136,11 @@ spec:
           configMap: {name: {{ .Release.Name }}}
         - name: tmp
           emptyDir: {sizeLimit: 256Mi}
+        {{- if eq $program "aggregator" }}
+        # Not a claim, because Kubernetes forbids adding one to a StatefulSet that is already installed.
+        - name: cache
+          emptyDir: {sizeLimit: 512Mi}
+        {{- end }}
         {{- if $releases }}
         - name: releases
           persistentVolumeClaim: {claimName: {{ .Release.Name }}-releases}
