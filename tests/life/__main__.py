@@ -33,8 +33,9 @@ COLUMNS = (
     "unwanted",
     "unannounced",
     "false alerts",
+    "unpaid",
 )
-COLUMNS += ("crashes", "top-ups", "simulated s", "CPU s")
+COLUMNS += ("crashes", "top-ups", "payouts", "simulated s", "CPU s")
 
 
 def write(line):

@@ -4,7 +4,6 @@ import asyncio
 from dataclasses import replace
 from hashlib import sha256
 
-from hourglass.avs.steps.fees import _schedule
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.codec import load_contract
@@ -12,14 +11,15 @@ from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.gas_reserves import default_reserve_wei
 from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.devtools.simulator.network import derive_account
-from hourglass.extensions.schedules.contracts.budget import default_daily_limit
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations import gas_deposits
+from hourglass.operations.declared.split import Needs, split_funding
+from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
+from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
-from hourglass.testing.fakes.chain.fee_rules import quote_execution
-from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, SCHEDULES
+from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.release import with_release
 from hourglass.workflow.watching import is_watcher
 from life import oracle
@@ -30,16 +30,27 @@ from life.nodes import AGGREGATOR_ACCOUNTS
 ACCOUNT = derive_account("author")
 TOP_UP_DELAY_S = 12 * HOUR
 MAX_GAS_PRICE = 500 * GWEI
+SPIKE_WEI = 10 * GWEI
+TERMS = FEES.terms(derive_account("AVS").address)
+LOW_FUNDS_ALERTS = {"ScheduleRunsDry": AT_COST_VAULT, "GasDepositLow": GAS_DEPOSITS}
 
 
 class Author:
     def __init__(self, world):
         self.world, self.chain = world, world.chain
-        self.workflow, self.funding = world.service.project.workflow, world.service.project.funding
+        self.workflow = world.service.project.workflow
+        self._definition = self.workflow.compile()
+        needs = Needs(
+            schedules=1,
+            renewals=self._definition.has_only_streams,
+            deliveries=bool(self._definition.consumers),
+            feeds=world.service.has_paid_feed,
+        )
+        self.split = split_funding(world.service.project.funding, needs, self.chain.ledger.home.chain_id)
         self.published = {}
         self.schedule = None
         self.top_ups = 0
-        self._topping_up = set()
+        self._topping_up, self._spent, self._spike_day, self._has_withdrawn = set(), {}, None, False
 
     async def launch(self):
         self._install_fees()
@@ -48,7 +59,9 @@ class Author:
         self._create_accounts()
         await self.world.sleep(BLOCK_S)
         (self.schedule,) = self.chain.state.schedules
-        for starter in (self.schedule, *self.chain.state.renewal_accounts):
+        starters = self.schedule, *self.chain.state.renewal_accounts
+        self._call("AtCostVault", AT_COST_VAULT, "sponsor", [*starters, DELIVERIES])
+        for starter in starters:
             self._call("Deliveries", DELIVERIES, "setStarter", starter, True)
         if self.workflow.compile().has_only_streams:
             self._call("TimedSchedule", self.schedule, "startNow")
@@ -69,60 +82,72 @@ class Author:
                 self._call("TimedSchedule", self.schedule, "cancel", execution.execution_id)
 
     def on_alert(self, firing):
-        if firing.text.startswith(("ScheduleRunsDry", "GasDepositLow")):
-            accounts = (
-                [GAS_DEPOSITS]
-                if firing.text.startswith("Gas")
-                else [*self._low_accounts()] or [self.schedule]
-            )
-            for account in sorted({*accounts} - self._topping_up):
-                self._topping_up.add(account)
-                self.world.wake_at(firing.at + TOP_UP_DELAY_S)
-                self.world.spawn(self._top_up(account, firing.at + TOP_UP_DELAY_S))
+        account = next(
+            (each for name, each in LOW_FUNDS_ALERTS.items() if firing.text.startswith(name)), None
+        )
+        if account is not None and account not in self._topping_up:
+            self._topping_up.add(account)
+            self.world.wake_at(firing.at + TOP_UP_DELAY_S)
+            self.world.spawn(self._top_up_later(account, firing.at + TOP_UP_DELAY_S))
+
+    def top_up(self):
+        self._call("AtCostVault", AT_COST_VAULT, "deposit", value_wei=self.split.balance.deposit)
+
+    def set_budget(self, per_day, deposit_wei):
+        self._call("AtCostVault", AT_COST_VAULT, "setBudget", per_day, value_wei=deposit_wei)
+
+    def withdraw(self):
+        self._has_withdrawn = True
+        self._call("AtCostVault", AT_COST_VAULT, "withdraw", ZERO_ADDRESS)
+
+    @property
+    def account(self):
+        return self.chain.state.at_cost.account(ACCOUNT.address)
 
     def causes(self):
-        state, funding = self.chain.state, self.funding
-        if any(self._low_accounts()):
+        if self.schedule is None:
+            return
+        state, ledger, account = self.chain.state, self.chain.ledger, self.account
+        today, base_fee = ledger.head.timestamp // DAY, ledger.base_fee_wei
+        self._spent[account.day] = account.spent
+        if base_fee >= SPIKE_WEI:
+            self._spike_day = today
+        # The vault's rule for a start, as the manual states it.
+        start_gas = len(self._definition.phases) * 1_000_000 + 750_000
+        lock = TERMS.most_fees(self._definition) + start_gas * min(
+            2 * base_fee + GWEI, TERMS.max_gas_price_wei
+        )
+        # The balance is low if three days like the last busy one, or a few starts now, would leave half of a top-up.
+        recent = max(self._spent.get(today - back, 0) for back in range(3))
+        if account.balance - 3 * max(recent, lock) < self.split.balance.deposit // 2:
             yield oracle.DEPOSIT_LOW
-        if (
-            funding.gas
-            and (gas := state.models.get(GAS_DEPOSITS))
-            and gas.unreserved < (funding.gas.deposit - gas.reserve) // 2
-        ):
+        is_short = account.balance < lock or account.budget_left(today) < start_gas * (base_fee + 3 * GWEI)
+        # At the usual gas price, the template's funding must suffice.
+        if is_short and (self._spike_day == today or self._has_withdrawn):
+            yield oracle.FUNDS_SPENT
+        if base_fee > TERMS.max_gas_price_wei:
+            yield oracle.GAS_ABOVE_CAP
+        gas = state.models.get(GAS_DEPOSITS)
+        if gas and gas.unreserved < (self.split.gas.deposit - gas.reserve) // 2:
             yield oracle.DEPOSIT_LOW
 
-    def _low_accounts(self):
-        """Count a deposit as low if three days like the last busy one would leave less than half of a top-up."""
-        state, funding, today = self.chain.state, self.funding, self.chain.ledger.head.timestamp // DAY
-        if schedule := state.schedules.get(self.schedule):
-            days = (schedule.spent_on, schedule.spent_wei), schedule.spent_before
-            recent = max((spent for day, spent in days if day >= today - 2), default=0)
-            funds = schedule.balance_wei + state.fees.credits.get(self.schedule, 0)
-            if funds - 3 * recent < funding.schedules.deposit // 2:
-                yield self.schedule
-        for address, account in state.renewal_accounts.items():
-            if account.balance_wei + state.fees.credits.get(address, 0) < funding.renewals.deposit // 2:
-                yield address
-
-    async def _top_up(self, account, time):
+    async def _top_up_later(self, account, time):
         await self.world.until(time)
         self.world.log("the author adds a deposit again")
         self.top_ups += 1
         if account == GAS_DEPOSITS:
             deposit = self.chain.state.models[account]
             self.chain.set_models(
-                {account: replace(deposit, balance=deposit.balance + self.funding.gas.deposit)}
+                {account: replace(deposit, balance=deposit.balance + self.split.gas.deposit)}
             )
         else:
-            budget = self.funding.schedules if account == self.schedule else self.funding.renewals
-            self._send(CallContract(account, b"", budget.deposit))
+            self.top_up()
         await asyncio.sleep(15 * MINUTE)
         self._topping_up.remove(account)
 
     def _install_fees(self):
-        self._call("StreamFeeVault", VAULT, "setSchedule", _schedule(FEES, ACCOUNT.address))
-        self._call("StreamMeter", METER, *FEES.stream_rate.as_call(None))
-        self._call("WorkflowStateMachine", self.chain.ledger.home.state_machine, "setFeeVault", VAULT)
+        self._call("AtCostVault", AT_COST_VAULT, "setTerms", TERMS.as_struct())
+        self._call("WorkflowStateMachine", self.chain.ledger.home.state_machine, "setFeeVault", AT_COST_VAULT)
 
     def _register(self):
         version, home = len(self.published) + 1, self.chain.ledger.home
@@ -134,22 +159,19 @@ class Author:
             self._send(set_consumer_call(registered, index, consumer))
 
     def _create_accounts(self):
-        workflow, budget = self.workflow, self.funding.schedules
-        head = SCHEDULES, ACCOUNT.address, workflow.name
-        definition, timing = workflow.compile(), next(iter(workflow.schedules), None)
-        fee = quote_execution(self.chain.state.fees, definition)
-        default = default_daily_limit(definition, timing, budget.deposit, fee, self.chain.ledger.base_fee_wei)
-        limits = SpendingLimits(budget.per_day or default, budget.max_gas_price or MAX_GAS_PRICE)
+        workflow, balance = self.workflow, self.split.balance
+        head, limits = (
+            (SCHEDULES, ACCOUNT.address, workflow.name),
+            SpendingLimits(NO_DAILY_LIMIT, MAX_GAS_PRICE),
+        )
+        self.set_budget(balance.per_day, balance.deposit)
         for schedule in workflow.schedules:
-            self._send(
-                build_create_call(*head, schedule, limits, self.chain.ledger.head.timestamp, budget.deposit)
-            )
+            self._send(build_create_call(*head, schedule, limits, self.chain.ledger.head.timestamp, 0))
         for event in workflow.awaited:
-            self._send(build_create_for_events_call(*head, event, limits, budget.deposit))
-        if budget := self.funding.renewals:
-            limits = SpendingLimits(budget.per_day or budget.deposit, budget.max_gas_price or MAX_GAS_PRICE)
-            self._call("Renewals", RENEWALS, "create", limits.as_tuple(), value_wei=budget.deposit)
-        if budget := self.funding.gas:
+            self._send(build_create_for_events_call(*head, event, limits, 0))
+        if self.split.renewals:
+            self._call("Renewals", RENEWALS, "create", limits.as_tuple())
+        if budget := self.split.gas:
             deposit = GasDeposit(
                 budget.deposit,
                 budget.per_day,

@@ -44,6 +44,6 @@ def load_template(name: str, file: str = "workflow.py") -> Project:
     with fresh_imports(folder, LOCAL_CHAIN):
         module = load_file(folder / file)
     (workflow,) = (value for value in vars(module).values() if isinstance(value, Workflow))
-    text = re.sub(r"(?m)^# (funding:|  (gas|renewals|schedules):)", r"\1", (folder / PROJECT).read_text())
+    text = re.sub(r"(?m)^# (funding:|  (deposit|per_day|gas):)", r"\1", (folder / PROJECT).read_text())
     settings = yaml.safe_load(text)
     return Project(module, workflow, settings["contracts"], FundingConfig.model_validate(settings["funding"]))

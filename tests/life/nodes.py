@@ -9,8 +9,10 @@ from agent.node_io import Connections
 from agent.releases.port import NoReleases
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
+from hourglass.chain.fees.covers import VaultCovers
 from hourglass.devtools.bench.distant_network import DistantBus
 from hourglass.devtools.simulator.network import derive_account, derive_bls_key
+from hourglass.extensions.fees.record_store import MemoryStore
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Link
@@ -90,14 +92,15 @@ class Operator(Machine):
 
 class Aggregator(Machine):
     def __init__(self, world, number):
-        self.account = AGGREGATOR_ACCOUNTS[number]
+        self.account, self.fee_records = AGGREGATOR_ACCOUNTS[number], MemoryStore()
         super().__init__(world, f"aggregator {number}", self.account.address, 0.03 + 0.02 * number)
 
     async def run(self, bus):
-        chain = self.endpoint
-        deliveries, initiators = MemoryDeliveries(chain), MemoryInitiators(chain)
+        chain, config = self.endpoint, aggregator_settings(self.settings, console=None)
+        deliveries, initiators = MemoryDeliveries(chain, config.only_paid_deliveries), MemoryInitiators(chain)
         contracts = aggregator_node.Contracts(
             initiators=initiators,
+            covers=VaultCovers(chain),
             get_execution_number=deliveries.get_execution_number,
             table_checks={chain.chain_id: partial(read_memory_table, chain, interval_s=WEEK)},
         )
@@ -107,8 +110,8 @@ class Aggregator(Machine):
             schedules=MemorySchedules(chain),
             renewals=MemoryRenewals(chain),
             meters=MemoryMeters(chain),
+            fee_records=self.fee_records,
         )
-        config = aggregator_settings(self.settings, console=None)
         await aggregator_node.run(
             config, chain, bus, self.account, self.on_ready, contracts, extensions=extensions
         )

@@ -6,9 +6,11 @@ from unittest.mock import AsyncMock, patch
 
 from agent.signing_times import earliest_slot_time
 from hourglass.certificate.table_rule import TableLimits
-from hourglass.extensions.schedules.contracts.budget import START_GAS
+from hourglass.operations.declared.split import split_funding
 from life.feed import Feed
-from life.launch import DAY
+from life.launch import DAY, GWEI
+
+ACTION_WEI = 1_500_000 * 2 * GWEI
 
 
 @contextmanager
@@ -26,10 +28,11 @@ def signatures_dated_from_the_start():
 
 
 def limit_of_eight_starts():
-    def limit(_definition, _timing, deposit_wei, fee_wei, gas_price_wei):
-        return max(deposit_wei // 10, min(8 * (fee_wei + START_GAS * gas_price_wei), deposit_wei))
+    def split(*arguments):
+        found = split_funding(*arguments)
+        return replace(found, balance=found.balance.model_copy(update={"per_day": 8 * ACTION_WEI}))
 
-    return patch("life.author.default_daily_limit", limit)
+    return patch("life.author.split_funding", split)
 
 
 @contextmanager

@@ -4,6 +4,7 @@
 2. While an obstacle makes that impossible, an alert names it: beforehand, if it can be foreseen.
 3. Once the obstacle ends, the work is done within RESUME_S more.
 4. Every alert has a cause.
+5. Operators are paid without sending a transaction (`pay.py`).
 
 One loss is a stated limit, and is counted as "expired": an event that a missed table delays for more than a day.
 """
@@ -62,6 +63,14 @@ TABLE_TOO_OLD = Cause(
     is_foreseeable=True,
 )
 DEPOSIT_LOW = Cause("a deposit is low", "ScheduleRunsDry|GasDepositLow")
+UNCOVERED = "ResultUncovered|DeliveryUnpaid"
+FUNDS_SPENT = Cause(
+    "the author's balance or budget cannot pay for a start",
+    f"ScheduleStands balance_spent|ScheduleRunsDry|{UNCOVERED}",
+    f"EventAbandoned|{STALL}",
+    is_obstacle=True,
+)
+GAS_ABOVE_CAP = Cause("gas costs more than the fee vault reimburses", f"ScheduleRunsDry|{UNCOVERED}")
 RESERVE_LOW = Cause("the reserve could not pay for a halt", "FeedReserveLow")
 AGGREGATORS_POOR = Cause("the aggregators could not advance the gas of a halt", "HaltUnaffordable")
 GAS_UNPAID = Cause(

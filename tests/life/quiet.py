@@ -12,6 +12,7 @@ from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.schedules import Overlap
 from hourglass.workflow.series import tick_schedule_of
+from life import pay
 from life.chain import now
 from life.launch import BLOCK_S, HOUR, MINUTE
 from life.oracle import NOTICE_S, RESUME_S, TABLE_TOO_OLD, deadline_of
@@ -114,6 +115,7 @@ def _due_times(world):
     state, time = world.chain.state, world.chain.epoch + now()
     phases = list(_open_phases(state))
     yield world.chain.table.reference_timestamp + world.usable_table_age_s
+    yield from pay.due_times(state)
     for _, phase, ticks in phases:
         yield phase.started.deadline
         if ticks is not None:

@@ -12,11 +12,12 @@ import httpx
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import prices_in
+from hourglass.testing.fakes.chain.at_cost.state import RESULT_GAS, START_GAS
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
-from hourglass.testing.fakes.chain.fee_rules import quote_execution
 from hourglass.workflow import abi
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionStatus
@@ -44,6 +45,7 @@ class Service:
     """The demands on a busy day."""
     is_thinned = False
     """True if the schedule's occurrences are too many to simulate them all."""
+    has_paid_feed = False
     serve_http = None
 
     def __init__(self, world):
@@ -110,22 +112,25 @@ class Blank(Service):
             self._occurrence = occurrence
 
     def on_skip(self, start, end):
-        """Charge the schedule for the occurrences that a working service would have started."""
+        """Charge the author for the occurrences that a working service would have started."""
         if self.outstanding or not self.chain.state.schedules or oracle.TABLE_TOO_OLD in self.world.current:
             return
-        state, epoch = self.chain.state, self.chain.epoch
-        fee = quote_execution(state.fees, self.project.workflow.compile())
+        state, epoch, base_fee = self.chain.state, self.chain.epoch, self.chain.ledger.base_fee_wei
         ((address, stored),) = state.schedules.items()
-        interval_s = stored.kind.schedule.interval_s
+        vault, start_wei = state.at_cost, START_GAS * (base_fee + refunded_tip(base_fee))
+        cost = start_wei + RESULT_GAS * (base_fee + refunded_tip(base_fee)) + MARGIN_GAS * base_fee
+        cost += vault.terms[-1].most_fees(self.project.workflow.compile())
+        account, interval_s = vault.account(stored.owner), stored.kind.schedule.interval_s
         for time in range(stored.kind.next_at, epoch + int(end) - interval_s, interval_s):
             if time // DAY != stored.spent_on:
                 before = stored.spent_on, stored.spent_wei
                 stored = replace(stored, spent_on=time // DAY, spent_wei=0, spent_before=before)
-            if stored.balance_wei >= fee:
-                stored = replace(
-                    stored, balance_wei=stored.balance_wei - fee, spent_wei=stored.spent_wei + fee
-                )
-        self.chain.change_state(schedules={address: stored})
+            if cost <= min(account.balance, account.budget_left(time // DAY)):
+                spent = account.spent_on(time // DAY) + cost
+                account = replace(account, balance=account.balance - cost, spent=spent, day=time // DAY)
+                stored = replace(stored, spent_wei=stored.spent_wei + start_wei)
+        vault = replace(vault, accounts={**vault.accounts, stored.owner: account})
+        self.chain.change_state(schedules={address: stored}, at_cost=vault)
 
 
 class ConsumerService(Service, ABC):
@@ -409,7 +414,7 @@ class PriceService(Service):
 
 class PriceOracle(PriceService):
     template, feed_name, max_age_s = ("price-oracle",), "Feed", HOUR
-    crashed_at = -inf
+    has_paid_feed, crashed_at = True, -inf
 
     def __init__(self, world):
         super().__init__(world)

@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from life.author import ACCOUNT
 from life.events import crash, reboot
 from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
 from life.old_faults import deposit_without_a_reserve
@@ -159,10 +160,10 @@ def test_a_healthy_start_raises_no_alert():
     assert not alerts_of(world)
 
 
-def test_a_low_renewal_account_raises_an_alert_until_the_author_tops_it_up():
+def test_a_low_balance_raises_an_alert_until_the_author_tops_it_up():
     async def script(world):
-        ((address, account),) = world.chain.state.renewal_accounts.items()
-        world.chain.change_state(renewal_accounts={address: replace(account, balance_wei=ETHER // 100)})
+        vault, low = world.chain.state.at_cost, replace(world.author.account, balance=ETHER // 50)
+        world.chain.change_state(at_cost=replace(vault, accounts={ACCOUNT.address: low}))
         await world.author.publish()
         await world.sleep(10 * MINUTE)
 
@@ -174,13 +175,15 @@ def test_a_low_renewal_account_raises_an_alert_until_the_author_tops_it_up():
 
 def test_a_feed_that_its_deposit_does_not_pay_raises_an_alert_and_resumes():
     async def script(world):
+        deposit = world.chain.state.models[GAS_DEPOSITS]
+        world.chain.set_models({GAS_DEPOSITS: replace(deposit, max_gas_price=200 * GWEI)})
         world.chain.ledger.base_fee_wei = 300 * GWEI
         await demand(world)
         await world.sleep(20 * MINUTE)
         world.chain.ledger.base_fee_wei = GWEI
 
     world = run("price-oracle", script, 30 * MINUTE)
-    assert alerts_of(world) == {"FeedUnpaid"}
+    assert alerts_of(world) == {"FeedUnpaid", "ScheduleRunsDry"}
     assert not undone(world)
 
 
@@ -191,12 +194,18 @@ def test_a_crash_halts_the_feed_although_its_stream_had_to_restart_during_the_sp
 
     world = run("price-oracle", script, DAY + 3 * MINUTE)
     assert len(world.chain.state.executions) == 2
-    assert alerts_of(world) == {"FeedHalted"}
+    assert alerts_of(world) == {"FeedHalted", "ScheduleRunsDry"}
 
 
 def test_a_life_finds_a_crash_that_no_reserve_pays_for():
+    async def script(world):
+        deposit, time = world.chain.state.models[GAS_DEPOSITS], world.chain.ledger.head.timestamp
+        spent = deposit.after_paying(deposit.relayers[0], deposit.available(time), time)
+        world.chain.set_models({GAS_DEPOSITS: spent})
+        await crash(world, Random(0))
+
     with deposit_without_a_reserve(), pytest.raises(AssertionError, match=f"missed: {HALT}"):
-        run("price-oracle", lambda world: crash(world, Random(0)), 6 * BLOCK_S)
+        run("price-oracle", script, 6 * BLOCK_S)
 
 
 def test_low_funds_for_gas_raise_alerts_while_the_feed_still_works():

@@ -14,7 +14,7 @@ from hourglass.certificate import ecdsa
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.virtual_time import run_simulated
-from life import oracle, quiet
+from life import oracle, pay, quiet
 from life.alerts import Alerts
 from life.author import ACCOUNT, Author
 from life.chain import Chain, now
@@ -195,6 +195,7 @@ class World:
         verdict = oracle.judge(
             service.works, service.within_s, service.unwanted, self.periods, self.alerts.firings, end
         )
+        pay.judge(self, verdict)
         for time, text in self.crashes:
             verdict.add_fault("node errors", time, text)
         verdict.counts.update({"top-ups": self.author.top_ups, "simulated s": end - self.skipped_s})
