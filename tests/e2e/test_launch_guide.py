@@ -47,7 +47,7 @@ def assert_counts(reader: Reader) -> None:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("owner", ["key", "safe"])
-async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_paid(
+async def test_the_launch_guide_ends_with_a_feed_on_both_chains_that_every_operator_earns_from(
     tmp_path: Path, owner: str
 ) -> None:
     async with AsyncExitStack() as stack:
@@ -66,7 +66,7 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
         [one.name for one in reader.terminals[role]] for role in ("operator", "aggregator")
     )
     assert (len(operators), len(aggregators)) == (5, 2)
-    earned = re.findall(r"([\d.]+) ETH", reader.output_of("hourglass fees ticks"))
+    earned = re.findall(r"([\d.]+)\s+ETH", reader.output_of("hourglass fees ticks"))
     assert len([amount for amount in earned if Decimal(amount) > 0]) == len(operators)
     assert ether(reader.output_of("hourglass fees bill"), "locked at the start") > 0
     assert_parties_share_no_files(reader)

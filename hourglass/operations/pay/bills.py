@@ -33,6 +33,8 @@ class StreamCharge:
     due_ticks: int
     charged_ticks: int | None
     """None while the stream ticks. Its result charges the ticks that were due."""
+    is_uncounted: bool = True
+    """True if neither a result nor a recount has charged the stream."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +94,8 @@ class ExecutionBill:
     def _stream_fields(self) -> dict[str, object]:
         amount, price = ETHER.format_amount, self.terms.tick_price
         charged = [(stream.charged_ticks or 0, stream.interval_s) for stream in self.streams]
-        ticking = [stream for stream in self.streams if stream.charged_ticks is None]
+        is_open = self.is_running or self.refund_due_at is not None
+        ticking = [stream for stream in self.streams if stream.is_uncounted and is_open]
         return {
             "price per second": amount(self.terms.second_fee),
             "price per tick": amount(self.terms.tick_fee),
@@ -186,7 +189,6 @@ async def _read_streams(vault: AtCostVault, execution: ExecutionId) -> list[Stre
                 due_ticks = -(-(min(view.as_of + 1, view.deadline) - view.started_at) // interval_s)
                 streams.append(StreamCharge(phase.name, attempt, view, interval_s, due_ticks, None))
             else:
-                streams.append(
-                    StreamCharge(phase.name, attempt, view, interval_s, charge.due_ticks, charge.ticks)
-                )
+                counts = charge.due_ticks, charge.ticks, not (charge.ticks or charge.is_recounted)
+                streams.append(StreamCharge(phase.name, attempt, view, interval_s, *counts))
     return streams

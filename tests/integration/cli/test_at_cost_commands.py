@@ -187,7 +187,7 @@ async def test_a_streams_ticks_are_shown_and_its_held_deposit_is_refunded(
 
     await market.ask("workflow", "cancel", execution)
     held = await market.ask("fees", "bill", execution)
-    assert held["state"] == "settling"
+    assert (held["state"], held["due, not yet charged"]) == ("settling", due)
     with pytest.raises(ConfigError) as early:
         await market.run("refund", execution)
     assert early.value.reason is Reason.REFUND_NOT_DUE
