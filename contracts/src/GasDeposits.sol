@@ -9,7 +9,7 @@ import {Report} from "./interfaces/IReports.sol";
 import {GasPayments} from "./libraries/GasPayments.sol";
 import {GasPrices} from "./libraries/GasPrices.sol";
 import {MinimalProofs} from "./libraries/MinimalProofs.sol";
-import {StreamProofs} from "./libraries/StreamProofs.sol";
+import {StrictAbi} from "./libraries/StrictAbi.sol";
 import {IStoredPrices, UrgentUpdates} from "./libraries/UrgentUpdates.sol";
 
 /// @title The functions that GasDeposits calls on a feed or on a RemoteDeliveries contract
@@ -84,9 +84,9 @@ contract GasDeposits is ReentrancyGuardTransient {
     uint256 private constant PAYMENT_GAS = 10_000;
     /// @dev The rest of a direct call's unmeasured gas: on any chain, and on Ethereum before and after the Amsterdam
     /// fork. The fork lowers the intrinsic gas, and raises the price of a transfer.
-    uint256 private constant LEAST_OVERHEAD_GAS = 1_500;
-    uint256 private constant OVERHEAD_GAS_BEFORE_FORK = 7_500;
-    uint256 private constant OVERHEAD_GAS_AFTER_FORK = 3_800;
+    uint256 private constant LEAST_OVERHEAD_GAS = 500;
+    uint256 private constant OVERHEAD_GAS_BEFORE_FORK = 6_750;
+    uint256 private constant OVERHEAD_GAS_AFTER_FORK = 3_050;
     /// @dev Changing a warm storage slot costs less than this before the fork, and more after it.
     uint256 private constant FORKED_WRITE_GAS = 7_000;
     uint256 private constant ETHEREUM = 1;
@@ -102,6 +102,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     uint256 private constant UNLIMITED = type(uint256).max;
     /// @dev The first word of a keyed proof: the offset of its `StreamProofs.Proof`, after three words.
     uint256 private constant KEYED_HEAD_BYTES = 96;
+    /// @dev The position of `time` within a `StreamProofs.Proof`.
+    uint256 private constant TIME_OFFSET = 6 * 32;
     /// @dev The GasPriceOracle predeploy of OP Stack chains. The address has no code on other chains.
     address private constant L1_FEE_ORACLE = 0x420000000000000000000000000000000000000F;
 
@@ -216,7 +218,7 @@ contract GasDeposits is ReentrancyGuardTransient {
         returns (uint256 amount)
     {
         uint256 gasAtStart = _startMeasuring();
-        _admit(sponsor, feed, abi.decode(proof, (StreamProofs.Proof)).time);
+        _admit(sponsor, feed, _timeOf(proof));
         uint256 share = _takeShare(sponsor);
         uint256 round = _latestRound(feed);
         IReimbursedTarget(feed).update(proof);
@@ -442,6 +444,12 @@ contract GasDeposits is ReentrancyGuardTransient {
         return share.day == _today() ? half - Math.min(half, share.spent) : half;
     }
 
+    /// @dev Reads one word, because decoding the proof would copy its certificate. `_requireMinimal` checks the layout.
+    function _timeOf(bytes calldata proof) private pure returns (uint64) {
+        bytes4 malformed = MinimalProofs.PaddedProof.selector;
+        return uint64(StrictAbi.wordAt(proof, StrictAbi.wordAt(proof, 0, malformed) + TIME_OFFSET, malformed));
+    }
+
     /// @dev Other feeds would ignore a keyed proof's entries, so only a keyed feed may get them.
     function _requireMinimal(address feed, bytes calldata proof) private view {
         if (uint256(bytes32(proof)) != KEYED_HEAD_BYTES) return MinimalProofs.requireSingle(proof);
@@ -457,15 +465,15 @@ contract GasDeposits is ReentrancyGuardTransient {
         returns (uint256 amount)
     {
         Account storage account = _accounts[sponsor];
-        uint256 available = _available(account);
         uint256 maxGas = _targets[sponsor][target].maxGas;
-        uint256 most = maxGas * account.maxGasPrice;
         (uint96 balance, uint96 spent) = (account.balance, _spentToday(account));
+        uint256 available = _available(account, balance, spent);
         // The first write of a slot is the expensive one, so it must precede the measurement.
-        uint256 gasBeforeWrite = gasleft();
+        uint256 writeGas = gasleft();
         (account.spent, account.day) = (spent + 1, _today());
-        uint256 overheadGas = _overheadGas(gasBeforeWrite - gasleft());
-        amount = Math.min(_cost(maxGas, gasAtStart, call, overheadGas, refundableGas), most);
+        writeGas -= gasleft();
+        amount = _cost(maxGas, gasAtStart, call, _overheadGas(writeGas), refundableGas);
+        amount = Math.min(amount, maxGas * account.maxGasPrice);
         if (amount > available) revert GasDepositTooSmall(available, amount);
         (account.balance, account.spent) = (balance - uint96(amount), spent + uint96(amount));
         emit Reimbursed(sponsor, target, msg.sender, amount);
@@ -525,7 +533,15 @@ contract GasDeposits is ReentrancyGuardTransient {
     }
 
     function _available(Account storage account) private view returns (uint256) {
-        return Math.min(_unreserved(account), Math.saturatingSub(account.perDay, _spentToday(account)));
+        return _available(account, account.balance, _spentToday(account));
+    }
+
+    function _available(Account storage account, uint256 balance, uint256 spent) private view returns (uint256) {
+        (uint256 reserved, uint256 perDay) = (account.reserved, account.perDay);
+        if (balance <= reserved || perDay <= spent) return 0;
+        unchecked {
+            return Math.min(balance - reserved, perDay - spent);
+        }
     }
 
     function _unreserved(Account storage account) private view returns (uint256) {
@@ -536,8 +552,11 @@ contract GasDeposits is ReentrancyGuardTransient {
         return account.day == _today() ? account.spent : 0;
     }
 
-    function _today() private view returns (uint64) {
-        return uint64(block.timestamp / 1 days);
+    /// @dev In assembly, because each update calls it often, and the compiler checks even a constant divisor.
+    function _today() private view returns (uint64 day) {
+        assembly ("memory-safe") {
+            day := div(timestamp(), 86400)
+        }
     }
 
     function _send(address recipient, uint256 amount) private {

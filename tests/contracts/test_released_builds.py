@@ -21,9 +21,9 @@ from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, known_flaws
 DERIVED_ADDRESSES = {
     "ERC1967Proxy": "0x8cCcE24E8e8bD364F6Ca50D1D19fD77645c4Ea36",
     "ExecutionCover": "0x66721eBe082dcC02fE29A6422E565B0205AC9B0E",
-    "GasDeposits": "0x3d529E19B8e5f440418957Ad3D02AD7eBE13108E",
+    "GasDeposits": "0xB37abaae7C1A471A014AB4D0d384e92553149b4d",
     "Releases": "0x5FDEf45666dfc213b4c8Ae9E255e3Cbdfd46D161",
-    "Renewals": "0x8232fBae3bcb0248e70be6Ddfb39E7316075E62D",
+    "Renewals": "0x9d3fbD570f5635651B43D1db62601508F6e91690",
     "TimelockController": "0xe6f4003B126AE494d4A885269D440E4495C40921",
 }
 """The contracts that nodes and commands find by computing the address, if no setting or record has it. These are the

@@ -211,7 +211,7 @@ contract EventSchedule is ScheduleAccount {
         (executionId, spent) =
             _execute(config.creator, config.workflowName, payload, isPaidFor ? address(this) : msg.sender);
         _begun[keccak256(payload)] = LatestStart(msg.sender, uint96(uint256(executionId)));
-        spent = isPaidFor ? _settle(spent, gasAtEntry, data) : 0;
+        spent = isPaidFor ? _settle(spent, gasAtEntry, data, false) : 0;
         emit Started(uint256(transactionHash), executionId, msg.sender, spent);
     }
 

@@ -88,7 +88,7 @@ contract RenewalAccount is ScheduleAccount {
         bytes32 stream = keccak256(abi.encode(workflow.name, old.payload));
         uint32 table = _recordNewTables(stream, _tablesOf(old), _tablesOf(started));
         if (table == 0) revert NoNewerTable();
-        emit Renewed(original, executionId, table, msg.sender, _settle(fee, gasAtEntry, msg.data));
+        emit Renewed(original, executionId, table, msg.sender, _settle(fee, gasAtEntry, msg.data, false));
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────

@@ -97,6 +97,10 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// the event that follows it.
     uint256 public constant TRANSACTION_GAS = 17_600;
     uint256 public constant PAYMENT_GAS = 11_500;
+    /// @dev Lower bounds on what a payment by the fee vault adds for a plain account, and on what it adds if no start has
+    /// accessed the owner's balance yet.
+    uint256 private constant VAULT_PAYMENT_GAS = 10_000;
+    uint256 private constant FIRST_ACCESS_GAS = 6_000;
     uint32 internal constant UNLIMITED_RUNS = type(uint32).max;
 
     IWorkflowStateMachine public immutable machine;
@@ -232,7 +236,10 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// @dev Reimburses the caller's gas, and charges the fee and the gas against the daily limit.
     /// @param data The calldata to pay for, in which the caller must not be able to add bytes: a prefix of fixed length,
     /// or `GasPayments.paidCalldata`.
-    function _settle(uint256 fee, uint256 gasAtEntry, bytes calldata data) internal returns (uint256 spent) {
+    function _settle(uint256 fee, uint256 gasAtEntry, bytes calldata data, bool isSkip)
+        internal
+        returns (uint256 spent)
+    {
         uint256 price = GasPrices.refunded(limits.maxGasPrice);
         // Write the spending slot once before measuring gas, because the cost of the first write depends on the hard
         // fork. The second write is cheap.
@@ -244,6 +251,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         // one transaction.
         if (msg.sender == tx.origin && msg.sender.code.length == 0) {
             gasUsed += TRANSACTION_GAS + GasPayments.calldataGas(data);
+            if (vault != address(0)) gasUsed += isSkip ? VAULT_PAYMENT_GAS + FIRST_ACCESS_GAS : VAULT_PAYMENT_GAS;
         }
         gasUsed += gasAtEntry - gasleft();
         spent = fee + gasUsed * price;

@@ -77,13 +77,13 @@ contract TimedSchedule is ScheduleAccount {
         if (occurrence > nextAt) emit Missed(nextAt, occurrence);
         nextAt = _nextOccurrence(config, occurrence);
         if (_isSkipped(config.overlap, occurrence)) {
-            _settle(0, gasAtEntry, msg.data[:4]);
+            _settle(0, gasAtEntry, msg.data[:4], true);
             return 0;
         }
         if (limits.runs != UNLIMITED_RUNS) --limits.runs;
         uint256 fee;
         (executionId, fee) = _startExecution(config);
-        emit Started(occurrence, executionId, msg.sender, _settle(fee, gasAtEntry, msg.data[:4]));
+        emit Started(occurrence, executionId, msg.sender, _settle(fee, gasAtEntry, msg.data[:4], false));
     }
 
     /// @notice Starts an extra execution immediately, without affecting the scheduled occurrences. Only the owner may
@@ -113,7 +113,7 @@ contract TimedSchedule is ScheduleAccount {
         uint256 fee;
         (executionId, fee) = _startExecution(terms());
         if (_requireWatching(executionId) == replacedTables) revert NoNewerTable();
-        emit Started(block.timestamp, executionId, msg.sender, _settle(fee, gasAtEntry, msg.data[:36]));
+        emit Started(block.timestamp, executionId, msg.sender, _settle(fee, gasAtEntry, msg.data[:36], false));
     }
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────

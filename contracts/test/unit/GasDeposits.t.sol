@@ -75,6 +75,15 @@ contract GasDepositsFeedTest is Streamed {
         vm.assertEq(balance, 1 ether - paid, "balance");
     }
 
+    function test_aRollupPaysOnlyTheIntrinsicGasThatEveryForkHas() external {
+        bytes memory proof = _proof(0);
+        uint256 before = vm.snapshotState();
+        uint256 onEthereum = _relay(proof);
+        vm.revertToState(before);
+        vm.chainId(8453);
+        vm.assertTrue(_relay(proof) + 6_000 * 2 gwei <= onEthereum, "paid");
+    }
+
     function test_anIgnoredUpdateEarnsNothing() external {
         _relay(_proof(5));
         _refuses(_proof(5), GasDeposits.FeedNotAdvanced.selector);

@@ -11,7 +11,7 @@ from hourglass.workflow.feed_updates import KEY_PREFIX_BYTES
 from hourglass.workflow.identifiers import Address
 
 CONTRACT = "GasDeposits"
-GAS_DEPOSITS = Address.parse("0x3d529E19B8e5f440418957Ad3D02AD7eBE13108E")
+GAS_DEPOSITS = Address.parse("0xB37abaae7C1A471A014AB4D0d384e92553149b4d")
 """The contract's CREATE2 address, which is the same on every chain."""
 GAS_DEPOSITS_0_7 = Address.parse("0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36")
 """The address of release 0.7.0's build, which has no reserves."""

@@ -333,7 +333,8 @@ async def test_start_reimburses_the_aggregator_for_no_more_than_its_gas(
             block = await anvil.request("eth_getBlockByNumber", hex(receipt.block), False)
             # The tip of local transactions exceeds what is refunded where the base fee is low.
             price = min(receipt.effective_gas_price_wei, 2 * int(block["baseFeePerGas"], 16))
-            assert receipt.gas_used * 0.998 < paid / price <= receipt.gas_used
+            # The Amsterdam fork lowers the intrinsic gas by 6,000, and a schedule pays only the lower amount.
+            assert (receipt.gas_used - 6_000) * 0.998 < paid / price <= receipt.gas_used - 6_000
 
 
 async def test_schedules_for_events_are_told_like_the_others(shared_chain: SharedChain) -> None:
