@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -177,6 +178,18 @@ async def test_contracts_that_reimburse_padding_are_named_with_their_remedy(netw
     assert "hourglass deploy schedules" in remedies.pop(f"Schedules at {schedules}")
     assert "hourglass gas move" in remedies.pop(f"GasDeposits of {creator} on chain {chain.chain_id}")
     assert list(remedies) == [f"StreamMeter at {meter}"]
+
+
+async def test_the_at_cost_vault_and_its_modules_are_recognized(network: Network) -> None:
+    world, machine, table = network.world, network.deployed.state_machine, network.deployed.operator_table
+    create = partial(deploy, evm(world), world.admin)
+    modules = [await create(name, machine) for name in ("VaultStarts", "VaultRecounts")]
+    vault = await create("AtCostVault", machine, *modules, await create("VaultPayouts", machine, table))
+    await world.send(CallContract(machine, evm(world).machine.encode_call("setFeeVault", vault)))
+    report = await network.doctor()
+    assert report["grade"] == "A", report
+    for name in ("AtCostVault", "VaultStarts", "VaultRecounts", "VaultPayouts"):
+        assert name in report["checks"][-1]["seen"]
 
 
 async def test_consumers_are_named_until_a_new_version_replaces_them(network: Network) -> None:
