@@ -12,6 +12,8 @@ LARGE_MOVE_DIVISOR = 10
 SPIKE_BASE_FEE_WEI = 500 * WEI_PER_GWEI
 SPIKE_FACTOR = 25
 """A spike's base fee as a multiple of a deposit's gas price cap. A low cap marks a cheap chain, such as a rollup."""
+ROLLUPS = frozenset({10, 8_453, 84_532, 11_155_420})
+"""OP Mainnet, Base and their test networks, where gas costs far less than the default cap."""
 HALT_GAS = 375_000
 """An allowance for one urgent update with EigenLayer's verifier and BLS keys."""
 HALT_BALANCE_WEI = 3 * WEI_PER_ETHER // 10
@@ -59,6 +61,11 @@ class GasReserve:
 def is_large_move(new: int, served: int) -> bool:
     """Return True if the whole reserve may pay for this change of a served price."""
     return served > 0 and abs(new - served) * LARGE_MOVE_DIVISOR > min(new, served)
+
+
+def plausible_cap_wei(chain_id: int, max_gas_price: int) -> int:
+    """Return the gas price cap from which warnings and alerts derive a spike on this chain."""
+    return min(max_gas_price, WEI_PER_GWEI) if chain_id in ROLLUPS else max_gas_price
 
 
 def spike_base_fee_wei(max_gas_price: int) -> int:

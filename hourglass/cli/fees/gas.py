@@ -13,7 +13,7 @@ from hourglass.chain.fees.gas_deposits import (
     GasAccount,
     GasDeposits,
 )
-from hourglass.chain.fees.gas_reserves import GasReserve
+from hourglass.chain.fees.gas_reserves import GasReserve, plausible_cap_wei
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import parse_address_argument
@@ -109,7 +109,7 @@ async def limit(
     wei = parse_ether_to_wei(per_day)
     relayers = await _choose_relayers(context, relayer) if relayer else None
     if math.isnan(max_gas_price or 0):
-        raise invalid_config_error("--max-gas-price is not a number: pass a price in gwei, such as 20.")
+        raise invalid_config_error("--max-gas-price is not a number: pass a price in gwei, such as 100.")
     payer = await _payer(context, chain)
     deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
     before = await deposits.account(payer.address)
@@ -305,9 +305,10 @@ async def _payer(context: Context, chain: int | None) -> Payer:
     return await context.payer(None if chain == context.network.chain.chain_id else chain)
 
 
-def _warn_about_reserves(account: GasAccount, reserves: dict[Address, GasReserve]) -> None:
+def _warn_about_reserves(chain_id: int, account: GasAccount, reserves: dict[Address, GasReserve]) -> None:
+    cap_wei = plausible_cap_wei(chain_id, account.max_gas_price)
     for feed, reserve in reserves.items():
-        if warning := describe_low_reserve(str(feed), reserve, reserve.keys, account.max_gas_price):
+        if warning := describe_low_reserve(str(feed), reserve, reserve.keys, cap_wei):
             print_note(f"{warning} Deposit more, and run `hourglass gas cover` for it with `--reserve`.")
     if any(0 < account.balance <= reserve.all_reserves for reserve in reserves.values()):
         print_note(
@@ -355,7 +356,7 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
             f"{ETHER.format_amount(earlier_wei)}. Its owner should run `hourglass gas move`."
         )
     if account.per_day:
-        _warn_about_reserves(account, reserves)
+        _warn_about_reserves(chain.chain_id, account, reserves)
     steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
     if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
         print_note(f"→ This deposit pays for nothing until you run {' and '.join(missing)}.")

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, MAX_RELAYERS, GasAccount, GasDeposits, GasTarget
-from hourglass.chain.fees.gas_reserves import GasReserve
+from hourglass.chain.fees.gas_reserves import GasReserve, plausible_cap_wei
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
@@ -317,7 +317,8 @@ class _GasPlanner:
             if reserve != current:
                 self._plan_reserve(feed, reserve)
             subject = f"{feed.label} on chain {self._chain_id}"
-            if warning := describe_low_reserve(subject, reserve, keys, self._limits[1]):
+            cap_wei = plausible_cap_wei(self._chain_id, self._limits[1])
+            if warning := describe_low_reserve(subject, reserve, keys, cap_wei):
                 self.plan.notes.append(f"{warning} Deposit more, and raise `reserve` in `funding`.")
 
     async def _can_have_reserve(self, feed: Covered) -> bool:

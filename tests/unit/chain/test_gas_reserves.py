@@ -4,8 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from hourglass.chain.fees.gas_reserves import GasReserve, default_reserve_wei, halt_cost_wei
+from hourglass.chain.fees.gas_reserves import (
+    GasReserve,
+    default_reserve_wei,
+    halt_cost_wei,
+    plausible_cap_wei,
+)
 from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI
+from hourglass.operations.gas_deposits import DEFAULT_GAS_PRICE_GWEI
 from hourglass.operations.gas_reserves import describe_low_reserve
 
 CAP_WEI = 250 * WEI_PER_GWEI
@@ -29,3 +35,10 @@ def test_a_reserve_that_could_halt_all_keys_but_not_one_alone_is_low() -> None:
     assert reserve.is_low(reserve.keys, CAP_WEI)
     assert "0.1 ETH" in describe_low_reserve("Feed", reserve, reserve.keys, CAP_WEI)
     assert not replace(reserve, left=reserve.size).is_low(reserve.keys, CAP_WEI)
+
+
+def test_the_default_cap_raises_no_alert_about_a_small_reserve_on_a_rollup() -> None:
+    cap_wei, size = DEFAULT_GAS_PRICE_GWEI * 10**9, 10**17
+    reserve = GasReserve(size, size, size, is_set=True)
+    assert reserve.is_low(frozenset(), plausible_cap_wei(1, cap_wei))
+    assert not reserve.is_low(frozenset(), plausible_cap_wei(8_453, cap_wei))

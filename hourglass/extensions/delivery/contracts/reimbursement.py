@@ -80,6 +80,7 @@ class Offer:
     reserve: GasReserve = field(default_factory=GasReserve)
     """The feed's reserve, if the deposit is meant to pay this relayer."""
     gas_price: int = 0
+    chain_id: int = 0
     pays_only_others: bool = False
     """True if the deposit covers this contract, but does not list this relayer."""
 
@@ -173,6 +174,7 @@ class Reimbursements:
             max_call_gas=settings.max_gas,
             reserve=await deposits.reserve(sponsor, target) if is_feed and own else GasReserve(),
             gas_price=_reimbursed_price(quote),
+            chain_id=self.chain.chain_id,
             deposits=deposits.address,
             paid_at=settings.paid_at,
             account=own,

@@ -7,7 +7,7 @@ from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.streams import ProvenStreamValue, StreamKey
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
-from hourglass.chain.fees.gas_reserves import is_large_move
+from hourglass.chain.fees.gas_reserves import is_large_move, plausible_cap_wei
 from hourglass.extensions.delivery.contracts.reimbursement import (
     VALUE_GRACE_S,
     Offer,
@@ -217,7 +217,9 @@ class TrackedFeed:
         rule, account = self.value.rule, self.offer.account
         if rule is None or account is None or not account.per_day or not self.needs_reserve:
             return False
-        return self.offer.reserve.is_low(rule.keys, account.max_gas_price)
+        return self.offer.reserve.is_low(
+            rule.keys, plausible_cap_wei(self.offer.chain_id, account.max_gas_price)
+        )
 
     def _has_urgent(self, due: list[bytes]) -> bool:
         return bool(due) and self._is_urgent(due[0], self.prices[due[0]], self.stored or {})
