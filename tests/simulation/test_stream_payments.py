@@ -1,4 +1,4 @@
-"""Simulated aggregators settle, refund and renew paid streams, and the oracle detects every kind of wrong payment."""
+"""Simulated aggregators settle, refund and renew streams in the earlier vault, and the oracle detects wrong payments."""
 
 import asyncio
 import json
@@ -32,6 +32,11 @@ SEED = 178
 """A seed in which the creator's stream is renewed once, and no other workload runs."""
 
 Plant = Callable[[pytest.MonkeyPatch], None]
+
+
+@pytest.fixture(autouse=True)
+def earlier_vault(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(paid_streams, "AT_COST_PROBABILITY", 0)
 
 
 def test_the_command_counts_settlements_refunds_and_renewals() -> None:

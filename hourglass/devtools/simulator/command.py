@@ -191,8 +191,10 @@ def _count_fields(counts: EventCounts) -> dict[str, int]:
         "executions started by schedules": counts.scheduled[TIMED_STARTS_LABEL]
         + counts.scheduled[EVENT_STARTS_LABEL],
         "stream settlements": counts.settlements,
+        "stream recounts": counts.recounts,
         "stream refunds": counts.refunds,
         "stream renewals": counts.renewals,
+        "pools paid out": counts.payouts,
         "submissions mined": counts.transactions,
         "signatures judged": counts.checked_signatures.total(),
         "moves of the adversary": counts.mutations.total(),

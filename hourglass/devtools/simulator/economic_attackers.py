@@ -20,6 +20,7 @@ from hourglass.extensions.schedules.contracts.calls import (
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.execution import ExecutionStatus
@@ -86,7 +87,9 @@ class EconomicAttackers:
         """Start a third-party execution, and try to deliver certified results in reverse order."""
         self._send(
             self.services.third_party,
-            ExecuteWorkflow(workflow, b"a stranger's %d" % self.random.getrandbits(32)),
+            ExecuteWorkflow(
+                workflow, b"a stranger's %d" % self.random.getrandbits(32), self._quote(workflow)
+            ),
         )
         state = self.ledger.latest_block.state
         for number, (execution_id, execution) in reversed(list(enumerate(state.executions.items(), 1))):
@@ -147,7 +150,10 @@ class EconomicAttackers:
         payload = self.random.choice((INSURED_PAYLOAD, INSURED_PAYLOAD, b"no handler takes this"))
         wanted = 0, self.random.randint(1, MAX_INSURED_WEI), payload
         self._call_insurance(
-            self.insured, "start", *wanted, value_wei=MAX_INSURED_WEI * PREMIUM_BPS // 10_000
+            self.insured,
+            "start",
+            *wanted,
+            value_wei=MAX_INSURED_WEI * PREMIUM_BPS // 10_000 + self._quote(self.insurable_workflow),
         )
         state = self.ledger.latest_block.state
         for execution_id in state.cover.covers:
@@ -163,6 +169,10 @@ class EconomicAttackers:
         self._call_insurance(self.underwriter, "renew", 0)
 
     # ── Helpers ──
+
+    def _quote(self, workflow: WorkflowId) -> int:
+        state = self.ledger.latest_block.state
+        return quote_start(state, state.workflows[workflow].definition)
 
     def _call_insurance(self, sender: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
         data = load_contract("ExecutionCover").encode_call(function, *arguments)

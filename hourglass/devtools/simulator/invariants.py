@@ -22,6 +22,7 @@ from hourglass.devtools.simulator.oracle.money import MoneyOracle
 from hourglass.devtools.simulator.oracle.signatures import Oracle, format_slot
 from hourglass.devtools.simulator.oracle.ticks import TickOracle
 from hourglass.devtools.simulator.oracle.values import has_until
+from hourglass.devtools.simulator.oracle.vault import VaultOracle
 from hourglass.devtools.simulator.schedule_invariants import ScheduleChecker
 from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
@@ -58,7 +59,11 @@ class EventCounts:
     settlements: int = 0
     """Number of periods of paid streams that are settled on the final chain."""
     corrections: int = 0
-    """Number of times that an aggregator lowered the missed ticks of a settled period."""
+    """Number of times that an aggregator lowered the missed ticks of a settled period, or the absences of a payout."""
+    recounts: int = 0
+    """Number of times that a stream's charge in the at-cost vault was changed."""
+    payouts: int = 0
+    """Number of pools that the at-cost vault paid out."""
     refunds: int = 0
     """Number of stream deposits that were refunded."""
     renewals: int = 0
@@ -138,6 +143,7 @@ class InvariantChecker:
     schedules: ScheduleChecker = field(init=False)
     money: EconomicInvariantChecker = field(init=False)
     stream_fees: MoneyOracle = field(init=False)
+    vault: VaultOracle = field(init=False)
     oracle: Oracle = field(init=False)
     ticks: TickOracle = field(init=False)
     _digests: dict[tuple[Address, Slot], bytes] = field(default_factory=dict)
@@ -151,6 +157,8 @@ class InvariantChecker:
         self.schedules = ScheduleChecker(self.ledger, self.report_violation, self.counts.scheduled)
         self.money = EconomicInvariantChecker(self.report_violation)
         self.stream_fees = MoneyOracle(self.ledger, self.report_violation)
+        byzantine = self.byzantine_operators, self.byzantine_aggregators
+        self.vault = VaultOracle(self.ledger, self.stream_fees, *byzantine, self.report_violation)
         self.ticks = TickOracle(
             self.ledger, self.byzantine_aggregators, self.report_violation, self.counts.races
         )
@@ -228,6 +236,7 @@ class InvariantChecker:
     def _check_mined_block(self, mined: MinedBlock) -> None:
         self.money.check_block(mined)
         self.stream_fees.check_block(mined)
+        self.vault.check_block(mined)
         for transaction, receipt in zip(mined.transactions, mined.receipts, strict=True):
             if transaction.sender in self.byzantine_aggregators:
                 continue
@@ -373,6 +382,16 @@ class InvariantChecker:
         books, counts = self.stream_fees.check_final_state(calm_since), self.counts
         counts.settlements, counts.corrections = sum(map(len, books.periods.values())), books.corrections
         counts.refunds, counts.renewals = books.closes.total(), len(books.renewals)
+        self.vault.check_charges(calm_since)
+
+    def check_payouts(self) -> None:
+        """Check the operators' pay from the at-cost vault, and count its transactions."""
+        books, counts = self.vault.check_payouts(), self.counts
+        counts.recounts, counts.payouts = books.counts["Recounted"], books.counts["PoolPaid"]
+        counts.corrections += books.counts["AbsencesCorrected"]
+        counts.refunds += sum(
+            escrow.held_until > 0 for escrow in self.ledger.latest_block.state.at_cost.escrows.values()
+        )
 
     def check_alarms(self, calm_since: float, is_faultless: bool) -> None:
         """Check the keeper's executions. `is_faultless` is True if the plan injects no faults."""
@@ -396,10 +415,11 @@ class InvariantChecker:
                 state, execution
             ):
                 continue
-            is_keeper = has_until(state.workflows[execution.workflow_id].definition.phases[0])
-            if execution.status is ExecutionStatus.CANCELLED and (
-                execution_id in state.fees.bills or is_keeper
-            ):
+            first = state.workflows[execution.workflow_id].definition.phases[0]
+            is_paid_stream = execution_id in state.fees.bills or (
+                first.is_stream and execution_id in state.at_cost.escrows
+            )
+            if execution.status is ExecutionStatus.CANCELLED and (is_paid_stream or has_until(first)):
                 continue  # The creator cancels some paid streams, and a keeper at a handover.
             retried = any(phase.started and phase.started.attempt > 1 for phase in execution.phases.values())
             is_lost = retried or execution.status is not ExecutionStatus.COMPLETED

@@ -28,6 +28,7 @@ from hourglass.chain.calls import (
     RegisterWorkflow,
     StoreHashesOnly,
 )
+from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.devtools.simulator.adversary.aggregator import ByzantineAggregator
 from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing
@@ -78,10 +79,11 @@ from hourglass.devtools.simulator.workflows import (
 from hourglass.devtools.simulator.workloads import Workloads
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.extension import DestinationChain
+from hourglass.extensions.fees.record_store import MemoryStore
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
-from hourglass.testing.fakes.chain.fee_rules import quote_execution
+from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
@@ -198,6 +200,11 @@ class SimulatedNetwork:
             for i, operator_keys in enumerate(keys)
             if i not in byzantine_indexes
         }
+        script = None
+        if FaultKind.WORKLOADS in plan.faults and has_paid_streams(seed):
+            script = Script.draw(seeded_random(seed, "paid streams"))
+        # The absent operator is one of the Byzantine ones, so that an honest quorum remains.
+        absent_indexes = sorted(byzantine_indexes)[: script is not None and script.has_absentee]
         byzantine_aggregator_indexes = choose_byzantine_aggregators(plan, seed)
         checker = InvariantChecker(
             ledger,
@@ -207,10 +214,14 @@ class SimulatedNetwork:
                 {RELAYER.address, *(submitters[index].address for index in byzantine_aggregator_indexes)}
             ),
         )
+        checker.vault.absentees = frozenset(keys[index].operator for index in absent_indexes)
         hub = MemoryHub(seeded_random(seed, "bus"))
         coalition = Coalition(
             ledger,
-            {keys[index].operator: keys[index] for index in sorted(byzantine_indexes)},
+            {
+                keys[index].operator: keys[index]
+                for index in sorted(byzantine_indexes.difference(absent_indexes))
+            },
             next((submitters[index] for index in byzantine_aggregator_indexes), None),
             Mutator(MESSAGE_CODECS, seeded_random(seed, "moves"), checker.counts.mutations),
             seeded_random(seed, "coalition"),
@@ -234,14 +245,15 @@ class SimulatedNetwork:
                 ledger, seeded_random(seed, "workloads"), ADMIN, third_party, operator_sets()
             )
             world.workloads.set_up()
-            if has_paid_streams(seed):
-                script = Script.draw(seeded_random(seed, "paid streams"))
+            if script is not None:
                 world.paid_streams = PaidStreams(ledger, script, ADMIN, third_party, checker.stream_fees)
                 world.paid_streams.set_up()
             if has_keeper(seed):
                 world.keeper = Keeper(ledger, seeded_random(seed, "alarms"), ADMIN)
                 world.keeper.set_up()
             ledger.mine()
+            if world.paid_streams is not None:
+                world.paid_streams.sponsor_schedules()
         world.final_block, world.started_at = ledger.head.number, ledger.head.timestamp
         checker.oracle.epoch = world.started_at
         for index, operator_keys in enumerate(keys):
@@ -297,7 +309,7 @@ class SimulatedNetwork:
         """
         while True:
             state = self.ledger.latest_block.state
-            fee = quote_execution(state.fees, state.workflows[workflow].definition)
+            fee = quote_start(state, state.workflows[workflow].definition)
             self.ledger.send(ExecuteWorkflow(workflow, payload, fee), ADMIN)
             for _ in range(5):
                 await asyncio.sleep(BLOCK_S)
@@ -389,6 +401,8 @@ class SimulatedNetwork:
             adversary = ByzantineOperator(index, self.coalition, random, partial(self._trace_tactic, name))
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
+            if keys.operator in self.checker.vault.absentees:
+                await asyncio.Event().wait()
             inner = MemoryBus(self.hub, link=node.link)
             bus = CrashableBus(
                 inner,
@@ -432,6 +446,7 @@ class SimulatedNetwork:
     def _build_aggregator(self, index: int, submitter: Account, is_byzantine: bool) -> SimulatedNode:
         name = f"aggregator {index}"
         adversary = caller = None
+        fee_records = MemoryStore()
         if is_byzantine:
             random = seeded_random(self.seed, f"lies of {name}")
             if self.destination_chain is not None:
@@ -461,7 +476,7 @@ class SimulatedNetwork:
             chain = self._build_chain_client(
                 node, life, None if adversary is None else adversary.tamper_with_call
             )
-            certified = AggregatorRun()
+            certified = AggregatorRun(submitter.address, self.now)
             if adversary is None:
                 self.checker.stream_fees.runs.append(certified)
 
@@ -469,7 +484,11 @@ class SimulatedNetwork:
                 node.inner = up
                 up.streams.decided.connect(
                     lambda terms, decision: certified.record_tick(
-                        decision.slot, terms.started_at, terms.started.reference_timestamp, decision.result
+                        decision.slot,
+                        terms.started_at,
+                        terms.started.reference_timestamp,
+                        decision.result,
+                        frozenset(decision.signers),
                     )
                 )
 
@@ -489,6 +508,7 @@ class SimulatedNetwork:
                     schedules=MemorySchedules(chain) if self.services or self.workloads else None,
                     renewals=MemoryRenewals(chain) if self.paid_streams else None,
                     meters=MemoryMeters(chain) if self.paid_streams else None,
+                    fee_records=fee_records,
                 )
                 contracts = aggregator_node.Contracts(
                     mailbox=MemoryMailbox(chain), get_execution_number=deliveries.get_execution_number
@@ -496,7 +516,11 @@ class SimulatedNetwork:
                 if self.paid_streams is not None or self.keeper is not None:
                     contracts = replace(contracts, initiators=MemoryInitiators(chain))
                 if self.paid_streams is not None:
-                    contracts = replace(contracts, table_checks=self.paid_streams.table_checks(chain))
+                    contracts = replace(
+                        contracts,
+                        table_checks=self.paid_streams.table_checks(chain),
+                        covers=VaultCovers(chain),
+                    )
                 config = _aggregator_config(tuple(AGGREGATOR_TIMING.items()))
                 try:
                     await aggregator_node.run(

@@ -1,6 +1,7 @@
 """Paid streams in a simulated network: a fee vault, a renewal account, and the accounts that use them.
 
-The aggregators settle, refund and renew the streams. `oracle/money.py` checks the payments.
+The aggregators recount, refund and renew the streams. `oracle/vault.py` checks the payments of the at-cost vault, and
+`oracle/money.py` those of the earlier one.
 """
 
 import asyncio
@@ -21,6 +22,7 @@ from hourglass.chain.calls import (
     RegisterWorkflow,
 )
 from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.tables.acceptance import TableCheck, TableId
 from hourglass.devtools.simulator.oracle.money import MoneyOracle
@@ -30,9 +32,10 @@ from hourglass.devtools.simulator.workloads import LATEST_START_S
 from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
-from hourglass.testing.fakes.chain.fee_rules import quote_execution
+from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.meters import MemoryMeter
@@ -41,6 +44,7 @@ from hourglass.testing.fakes.chain.table_facts import describe_table, read_memor
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
+    ZERO_ADDRESS,
     Address,
     ChainId,
     ExecutionId,
@@ -49,10 +53,27 @@ from hourglass.workflow.identifiers import (
 
 PAID_STREAM_PROBABILITY = 0.25
 """The probability that a simulation with extra workloads has a fee vault."""
-SCHEDULE = FeeSchedule(None, 0, None, 0, Address(b"\x7e" * ADDRESS_BYTES), 1_250, 100 * GWEI, 0, ETHER)
+PROTOCOL = Address(b"\x7e" * ADDRESS_BYTES)
+SCHEDULE = FeeSchedule(None, 0, None, 0, PROTOCOL, 1_250, 100 * GWEI, 0, ETHER)
 RATE = StreamRate(per_second=10**15 + 7, gas_allowance=10**15, period_s=13, window_s=60, per_tick=10**15 + 3)
 """A period lasts two ticks."""
 """The price does not divide evenly among the operators. The allowance covers a call, except during a fee spike."""
+TERMS = Terms(
+    10**15 + 1,
+    10**16 + 3,
+    25 * 10**13 + 7,
+    100 * GWEI,
+    1_250,
+    RATE.window_s,
+    ZERO_ADDRESS,
+    3 * 10**15,
+    PROTOCOL,
+)
+"""A tick costs more than a recount, except during a fee spike."""
+AT_COST_PROBABILITY, SWAP_PROBABILITY, ABSENTEE_PROBABILITY = 0.75, 0.25, 0.4
+AMPLE_WEI = 100 * ETHER
+BALANCE_TRIES = 3
+"""The starts that the creator sends without ether, before it concludes that its budget is spent."""
 READING_CHAIN_ID = ChainId(10)
 """A chain on which contracts read the streams. It is simulated only as far as it accepts or rejects operator tables."""
 MINING_WAIT_S = 4.0
@@ -66,13 +87,18 @@ class Script(NamedTuple):
 
     operator_set: int
     per_day_wei: int
-    """The daily limit of the creator's renewal account."""
+    """The daily limit of the creator's renewal account. With the at-cost vault, it sets the creator's budget."""
     start_s: float
     has_third_party: bool
     """True if a third party also pays for a stream. Operators do not serve it, so its whole deposit must return."""
     rejection_delays_s: tuple[float, ...]
     claim_delay_s: float
     cancel_delay_s: float | None
+    is_at_cost: bool
+    has_swap: bool
+    """True if the at-cost vault replaces the earlier one while a stream runs."""
+    has_absentee: bool
+    """True if an operator never runs a node."""
 
     @classmethod
     def draw(cls, random: Random) -> "Script":
@@ -88,6 +114,9 @@ class Script(NamedTuple):
             tuple(random.uniform(2.0, 12.0) for _ in range(random.choice(REJECTION_COUNTS))),
             random.uniform(15.0, 60.0),
             random.uniform(10.0, 45.0) if random.random() < CANCEL_PROBABILITY else None,
+            is_at_cost := random.random() < AT_COST_PROBABILITY,
+            is_at_cost and random.random() < SWAP_PROBABILITY,
+            is_at_cost and random.random() < ABSENTEE_PROBABILITY,
         )
 
 
@@ -109,17 +138,39 @@ class PaidStreams:
 
     def set_up(self) -> None:
         """Install the vault, register the workflow and fund the creator's renewal account, in the next block."""
-        limits = SpendingLimits(self.script.per_day_wei, 100 * GWEI)
-        account = renewal_account_address(self.creator.address)
-        for call in (
+        script, account = self.script, renewal_account_address(self.creator.address)
+        limits = SpendingLimits(ETHER if script.is_at_cost else script.per_day_wei, 100 * GWEI)
+        calls: list[Call] = [
             RegisterWorkflow(self._definition),
             _build_call("StreamFeeVault", VAULT, "setSchedule", SCHEDULE.as_struct()),
             _build_call("StreamMeter", METER, *RATE.as_call(None)),
-            _build_call("WorkflowStateMachine", self.ledger.home.state_machine, "setFeeVault", VAULT),
-            _build_call("Renewals", RENEWALS, "create", limits.as_tuple(), value_wei=ETHER),
+            self._build_vault_choice(AT_COST_VAULT if script.is_at_cost and not script.has_swap else VAULT),
+            _build_call(
+                "Renewals", RENEWALS, "create", limits.as_tuple(), value_wei=0 if script.is_at_cost else ETHER
+            ),
             _build_call("Deliveries", DELIVERIES, "setStarter", account, True),
-        ):
+        ]
+        if script.is_at_cost:
+            # A tight budget covers the first stream, and at most one renewal.
+            budget = (
+                AMPLE_WEI
+                if self._has_ample_budget
+                else script.per_day_wei + TERMS.quote(self._definition) // 2
+            )
+            calls += [
+                _build_call("AtCostVault", AT_COST_VAULT, "setTerms", TERMS.as_struct()),
+                _build_call("AtCostVault", AT_COST_VAULT, "setBudget", budget, value_wei=AMPLE_WEI),
+                _build_call("AtCostVault", AT_COST_VAULT, "sponsor", [account, DELIVERIES]),
+            ]
+        for call in calls:
             self.ledger.send(call, self.creator)
+
+    def sponsor_schedules(self) -> None:
+        """Let the creator's balance pay for its schedules, in a new block. A tight budget would stop them."""
+        if self.script.is_at_cost and self._has_ample_budget:
+            schedules = list(self.ledger.latest_block.state.schedules)
+            self.ledger.send(_build_call("AtCostVault", AT_COST_VAULT, "sponsor", schedules), self.creator)
+            self.ledger.mine()
 
     def table_checks(self, chain: MemoryChain) -> Mapping[ChainId, TableCheck]:
         """Return an aggregator's checks of the source chain and the reading chain."""
@@ -136,6 +187,11 @@ class PaidStreams:
     async def run(self, mined: Callable[[], None]) -> None:
         """Start the streams, and interfere with them. `mined` is called after each extra block."""
         await asyncio.sleep(self.script.start_s)
+        if self.script.has_swap:
+            await self.execute(self.creator, b"before the swap, paid by ")
+            while not self.ledger.latest_block.state.at_cost.is_installed:
+                self._send(self.creator, self._build_vault_choice(AT_COST_VAULT))
+                await asyncio.sleep(MINING_WAIT_S)
         if self.script.has_third_party:
             await self.execute(self.third_party)
         execution = await self.execute(self.creator)
@@ -156,14 +212,15 @@ class PaidStreams:
             for index in range(len(table.operators)):
                 self._send(self.third_party, meter.build_claim_call(stream, table, index))
 
-    async def execute(self, payer: Account) -> ExecutionId:
+    async def execute(self, payer: Account, label: bytes = b"paid by ") -> ExecutionId:
         """Start the stream. The simulation can drop the transaction, so it is sent again until it is mined."""
-        state, payload = self.ledger.latest_block.state, b"paid by " + payer.address
+        state, payload = self.ledger.latest_block.state, label + payer.address
         (workflow,) = (key for key, known in state.workflows.items() if known.definition == self._definition)
+        tries = BALANCE_TRIES if state.at_cost.is_installed and payer == self.creator else 0
         while True:
-            self._send(
-                payer, ExecuteWorkflow(workflow, payload, quote_execution(state.fees, self._definition))
-            )
+            fee = 0 if tries > 0 else quote_start(self.ledger.latest_block.state, self._definition)
+            tries -= 1
+            self._send(payer, ExecuteWorkflow(workflow, payload, fee))
             await asyncio.sleep(MINING_WAIT_S)
             for execution in self.ledger.latest_block.state.executions.values():
                 if execution.payload == payload:
@@ -183,6 +240,13 @@ class PaidStreams:
         await asyncio.sleep(self.script.claim_delay_s)
         self.claim_shares()
         self._send(self.third_party, self._meter.build_close_call(execution))
+
+    def _build_vault_choice(self, vault: Address) -> CallContract:
+        return _build_call("WorkflowStateMachine", self.ledger.home.state_machine, "setFeeVault", vault)
+
+    @property
+    def _has_ample_budget(self) -> bool:
+        return self.script.per_day_wei == ETHER
 
     @property
     def _definition(self) -> WorkflowDefinition:

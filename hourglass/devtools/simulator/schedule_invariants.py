@@ -7,6 +7,7 @@ from typing import Any
 
 from hourglass.chain.codec import load_contract
 from hourglass.devtools.simulator.oracle.causes import TriggerEvent, is_authorized, trigger_events_in_block
+from hourglass.devtools.simulator.oracle.vault_books import read_entries
 from hourglass.extensions.schedules.contracts.restarts import MAX_PAID_STARTS
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.schedule_rules import DAY_S
@@ -142,6 +143,11 @@ class ScheduleChecker:
             if before is not None and after is not None and address in before.state.schedules:
                 cost = (
                     before.state.schedules[address].balance_wei - after.state.schedules[address].balance_wei
+                )
+                cost += sum(
+                    entry.fields["amount"]
+                    for entry in read_entries(after)
+                    if entry.name == "Spent" and entry.fields["spender"] == address
                 )
                 spent[after.header.timestamp // DAY_S] += cost
         limit = self.ledger.latest_block.state.schedules[address].limits.per_day_wei

@@ -1,5 +1,5 @@
 """Runs one simulation: a period of heavy faults, a calm period with only brief faults, the checks of the final state,
-and the tick races.
+the tick races, and the payouts.
 """
 
 import asyncio
@@ -16,6 +16,8 @@ from hourglass.devtools.simulator.destination_chain import SimulatedDestinationC
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.paid_streams import PaidStreams
+from hourglass.devtools.simulator.payouts import run_payouts
 from hourglass.devtools.simulator.plan import (
     PERMANENT_FAULTS,
     FaultKind,
@@ -206,10 +208,7 @@ async def _run(
     if world.destination_chain is not None:
         await wait_for_cross_chain_deliveries(world, world.destination_chain)
     if world.paid_streams is not None:
-        await _wait_while(world.checker.stream_fees.open_bills, REFUND_TIMEOUT_S)
-        world.paid_streams.claim_shares()
-        await asyncio.sleep(2 * BLOCK_S)
-        world.checker.check_paid_streams(calm_since)
+        await check_payments(world, world.paid_streams, calm_since)
     if set(world.running_executions()) - stuck:
         # A schedule can start an execution during any earlier wait, so this one must directly precede the check.
         await _wait_while(lambda: _has_open_work(world), SCHEDULE_TIMEOUT_S)
@@ -218,6 +217,19 @@ async def _run(
     world.checker.check_alarms(calm_since, is_faultless=world.plan.faults <= PERMANENT_FAULTS)
     if FaultKind.TICK_RACES in world.plan.faults:
         await run_tick_races(world)
+    if world.ledger.latest_block.state.at_cost.pools:
+        await run_payouts(world)
+
+
+async def check_payments(world: SimulatedNetwork, streams: PaidStreams, calm_since: float) -> None:
+    """Wait for the refunds of all ended executions, and check what their payers have paid."""
+    checker = world.checker
+    await _wait_while(
+        lambda: checker.stream_fees.open_bills() or checker.vault.is_settling(), REFUND_TIMEOUT_S
+    )
+    streams.claim_shares()
+    await asyncio.sleep(2 * BLOCK_S)
+    checker.check_paid_streams(calm_since)
 
 
 async def run_tick_races(world: SimulatedNetwork) -> None:

@@ -25,7 +25,7 @@ from hourglass.devtools.simulator.workflows import (
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
-from hourglass.testing.fakes.chain.fee_rules import quote_execution
+from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId
@@ -160,7 +160,7 @@ class Workloads:
             if workflow.definition_hash == work.definition_hash:
                 self._send(
                     account,
-                    ExecuteWorkflow(workflow_id, payload, quote_execution(state.fees, work.definition)),
+                    ExecuteWorkflow(workflow_id, payload, quote_start(state, work.definition)),
                 )
 
     def _start_schedules_for_event(self, event: StartingEvent) -> None:

@@ -23,9 +23,11 @@ from hourglass.devtools.simulator.adversary.coalition import (
     encode_outgoing,
     observation_slot_for,
 )
+from hourglass.devtools.simulator.adversary.fees import FeeAttacker
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.fees.calls import VaultCall
 from hourglass.extensions.fees.earlier.calls import MeterCall, SettlePeriod
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.testing.fakes.bus import MemoryHub
@@ -71,6 +73,7 @@ class ByzantineAggregator:
     clock: Callable[[], float]
     report_request: Callable[[PhaseRequest], ReportRequest | None] = lambda _: None
     """Builds the request for a phase's cross-chain report, even if the phase has no final result."""
+    fees: FeeAttacker = field(init=False)
     withholds: bool = field(init=False)
     """True if the aggregator withholds all submissions, which forces a failover to an honest aggregator."""
     _attacked: dict[tuple[ObservationSlot, bool], PhaseRequest] = field(default_factory=dict)
@@ -78,6 +81,7 @@ class ByzantineAggregator:
 
     def __post_init__(self) -> None:
         self.withholds = self.random.random() < 0.5
+        self.fees = FeeAttacker(self.coalition.ledger, self.account, self.random, self.trace)
 
     # ── The production node's output ──────────────────────────────────────────────────────────────────
 
@@ -93,7 +97,14 @@ class ByzantineAggregator:
         with falsified data.
         """
         if not isinstance(
-            call, Batch | SubmitPhaseResult | SubmitTaskResult | DeliverResult | StartOccurrence | MeterCall
+            call,
+            Batch
+            | SubmitPhaseResult
+            | SubmitTaskResult
+            | DeliverResult
+            | StartOccurrence
+            | MeterCall
+            | VaultCall,
         ):
             return call
         tactic = "WITHHOLD" if self.withholds else self.random.choice(("HONEST", "WITHHOLD", "FALSIFY"))
@@ -107,7 +118,7 @@ class ByzantineAggregator:
                 return replace(call, calls=(replace(first, result=corrupt_result(first.result)), *others))
             case "FALSIFY", SettlePeriod():
                 return self._falsify_settlement(call)
-            case "FALSIFY", DeliverResult() | StartOccurrence() | MeterCall():
+            case "FALSIFY", DeliverResult() | StartOccurrence() | MeterCall() | VaultCall():
                 return replace(call, data=corrupt_result(call.data))
             case _:
                 return call
@@ -137,6 +148,7 @@ class ByzantineAggregator:
 
     def attack(self) -> None:
         """Send messages for all new slots and some older ones, and submit their certificates."""
+        self.fees.attack()
         for target in list(find_targets(self.coalition, self.account.address, self.clock())):
             request = target.request
             key = request.slot, request.certified is None

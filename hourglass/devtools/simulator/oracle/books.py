@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.extensions.fees.earlier.meter import Period, StreamId
+from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock, PooledTransaction
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS
@@ -67,7 +68,8 @@ class Books:
         if isinstance(call, CallContract) and to == METER:
             self._add_meter_call(mined, transaction, call.data)
         elif isinstance(call, ExecuteWorkflow) or (isinstance(call, CallContract) and is_renewal_call):
-            self.paid_in_wei += call.value_wei
+            is_at_cost = any(_events(mined, transaction, "AtCostVault", AT_COST_VAULT, "Locked"))
+            self.paid_in_wei += 0 if is_at_cost else call.value_wei
             for opened in _events(mined, transaction, "StreamMeter", METER, "BillOpened"):
                 self.deposits[opened["executionId"]] = opened["deposit"]
             if to is not None:
@@ -79,6 +81,8 @@ class Books:
         self.renewals.append(
             Renewal(account, mined.header.timestamp, execution, renewed["referenceTimestamp"], spent_wei)
         )
+        if execution in mined.state.at_cost.escrows:
+            return  # The account's sponsor has paid.
         workflow = mined.state.workflows[mined.state.executions[execution].workflow_id]
         # An execution with a deposit also pays one wei for each phase.
         deposit = self.deposits.get(execution, 0)

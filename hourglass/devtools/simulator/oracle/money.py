@@ -30,19 +30,26 @@ class CertifiedTick(NamedTuple):
     table: int
     tick: int
     value_count: int
+    signers: frozenset[Address]
 
 
 @dataclass(slots=True)
 class AggregatorRun:
     """The ticks that one process of an honest aggregator has certified. A restart loses them."""
 
+    account: Address
+    started_at: float
     ticks: list[CertifiedTick] = field(default_factory=list)
     ended_at: float = inf
 
-    def record_tick(self, slot: Slot, started_at: int, table: int, value: bytes) -> None:
+    def record_tick(
+        self, slot: Slot, started_at: int, table: int, value: bytes, signers: frozenset[Address]
+    ) -> None:
         """Record a certified tick of an attempt that began at `started_at` under the table with this timestamp."""
         stream = StreamId(slot.execution_id, slot.phase_index, slot.attempt)
-        self.ticks.append(CertifiedTick(stream, started_at, table, slot.tick, stream_value_count(value)))
+        self.ticks.append(
+            CertifiedTick(stream, started_at, table, slot.tick, stream_value_count(value), signers)
+        )
 
 
 @dataclass(slots=True)
@@ -52,17 +59,19 @@ class MoneyOracle:
     ledger: Ledger
     report_violation: Callable[[str], None]
     runs: list[AggregatorRun] = field(default_factory=list)
-    _signed_ticks: dict[StreamId, set[int]] = field(default_factory=lambda: defaultdict(set))
-    _rejections: dict[ExecutionId, TableId] = field(default_factory=dict)
+    signed_ticks: dict[StreamId, dict[int, set[Address]]] = field(default_factory=lambda: defaultdict(dict))
+    """The honest operators that have signed each tick."""
+    rejections: dict[ExecutionId, TableId] = field(default_factory=dict)
 
     def record_attestation(self, message: Attestation) -> None:
         """Record an honest operator's signature. No tick can be certified without one."""
         if (slot := message.slot).tick:
-            self._signed_ticks[StreamId(slot.execution_id, slot.phase_index, slot.attempt)].add(slot.tick)
+            ticks = self.signed_ticks[StreamId(slot.execution_id, slot.phase_index, slot.attempt)]
+            ticks.setdefault(slot.tick, set()).add(message.operator)
 
     def record_rejection(self, execution: ExecutionId, new_table: TableId) -> None:
         """Record that a chain which reads this execution's stream now rejects every table before `new_table`."""
-        self._rejections[execution] = new_table
+        self.rejections[execution] = new_table
 
     # ── After each block ──────────────────────────────────────────────────────────────────────────────
 
@@ -87,14 +96,14 @@ class MoneyOracle:
             rate, payer = state.fees.bills[execution].rate, state.executions[execution].initiator
             for_gas = [payment.amount for payment in payments if payment.account in state.aggregators]
             if max(for_gas, default=0) > rate.gas_allowance:
-                yield f"{_label(execution)} reimbursed a call above its gas allowance of {rate.gas_allowance} wei."
+                yield f"{short_id(execution)} reimbursed a call above its gas allowance of {rate.gas_allowance} wei."
             limit = sum(
                 len(ticks) * _tick_price(state, stream)
-                for stream, ticks in self._signed_ticks.items()
+                for stream, ticks in self.signed_ticks.items()
                 if stream.execution == execution
             )
             if sum(payment.amount for payment in payments if payment.account != payer) - sum(for_gas) > limit:
-                yield f"{_label(execution)} was charged more than the price of its signed ticks."
+                yield f"{short_id(execution)} was charged more than the price of its signed ticks."
         spent = Counter[tuple[Address, int]]()
         for renewal in books.renewals:
             spent[renewal.account, renewal.at // DAY_S] += renewal.spent_wei
@@ -129,7 +138,7 @@ class MoneyOracle:
                 tick.stream: tick for tick in sorted(run.ticks, key=lambda tick: tick.tick)
             }.values():
                 stream = certified.stream
-                if stream.execution not in books.deposits or not _is_on_chain(state, certified):
+                if stream.execution not in books.deposits or not is_on_chain(state, certified):
                     continue
                 closes_at = (
                     state.fees.deposits[stream.execution].ended_at
@@ -138,27 +147,20 @@ class MoneyOracle:
                 settled = state.fees.stream(stream).progress
                 is_settled = settled.last_tick >= certified.tick or settled.count == certified.value_count
                 if not is_settled and calm_since + REACTION_S <= closes_at <= run.ended_at:
-                    yield f"Tick {certified.tick} of {_label(stream.execution)} was certified but never settled."
+                    yield f"Tick {certified.tick} of {short_id(stream.execution)} was certified but never settled."
 
     def _check_renewals(self, books: Books, state: ContractState, calm_since: float) -> Iterator[str]:
         """Check that a stream got an execution under the accepted table, if the time and the daily limit allowed it."""
-        for original, table in self._rejections.items():
+        for original, table in self.rejections.items():
             if original not in books.deposits or state.table(*table) is None:
                 continue  # A reorg removed the execution or the table.
-            payload = state.executions[original].payload
-            newest = max(
-                phase.started.reference_timestamp
-                for execution in state.executions.values()
-                for phase in execution.phases.values()
-                if execution.payload == payload and phase.started is not None
-            )
             (account,) = state.renewal_accounts.values()
             # The gas of a renewal costs less than its deposit.
             spent = sum(renewal.spent_wei for renewal in books.renewals)
             can_pay = spent + 2 * books.deposits[original] <= account.limits.per_day_wei
             had_time = max(calm_since, table.timestamp) + REACTION_S <= state.fees.deposits[original].ended_at
-            if newest < table.timestamp and can_pay and had_time:
-                yield f"{_label(original)} was never renewed, though a chain rejected its operator table."
+            if newest_table(state, original) < table.timestamp and can_pay and had_time:
+                yield f"{short_id(original)} was never renewed, though a chain rejected its operator table."
 
 
 def _check_conservation(books: Books, state: ContractState) -> Iterator[str]:
@@ -168,7 +170,7 @@ def _check_conservation(books: Books, state: ContractState) -> Iterator[str]:
         credited = sum(payment.amount for payment in books.payments.get(execution, ()))
         if deposit != credited + (held := fees.deposits[execution].amount):
             yield (
-                f"Money is not conserved: {_label(execution)} deposited {deposit} wei, but {credited} were paid or "
+                f"Money is not conserved: {short_id(execution)} deposited {deposit} wei, but {credited} were paid or "
                 f"refunded and {held} are still held."
             )
     held = (
@@ -188,17 +190,17 @@ def _check_single_payment(books: Books, state: ContractState) -> Iterator[str]:
     """Check that no tick, share, refund or renewal was paid twice."""
     for stream, periods in books.periods.items():
         if any(later.first_tick <= earlier.last_tick for earlier, later in pairwise(periods)):
-            yield f"A period of {_label(stream.execution)} was settled twice."
+            yield f"A period of {short_id(stream.execution)} was settled twice."
         earned = Counter[Address]()
         for payment in books.payments[stream.execution]:
             if (payment.function, payment.stream) == ("claim", stream):
                 earned[payment.account] += payment.amount
         for operator, share in _operator_shares(state, stream, periods).items():
             if earned[operator] > share:
-                yield f"Operator {operator} was paid more than its share of {_label(stream.execution)}."
+                yield f"Operator {operator} was paid more than its share of {short_id(stream.execution)}."
     for execution, count in books.closes.items():
         if count > 1:
-            yield f"{_label(execution)} was refunded twice."
+            yield f"{short_id(execution)} was refunded twice."
     renewed = Counter(
         (state.executions[renewal.execution].payload, renewal.table) for renewal in books.renewals
     )
@@ -216,9 +218,9 @@ def _check_refunds(books: Books, state: ContractState) -> Iterator[str]:
             if key.execution == execution
         )
         if not books.closes[execution]:
-            yield f"{_label(execution)} has ended but was never refunded."
+            yield f"{short_id(execution)} has ended but was never refunded."
         elif (held := state.fees.deposits[execution].amount) > rounding_wei:
-            yield f"{held} wei of {_label(execution)} are stuck in the vault after its refund and all claims."
+            yield f"{held} wei of {short_id(execution)} are stuck in the vault after its refund and all claims."
 
 
 def _operator_shares(state: ContractState, stream: StreamId, periods: list[Period]) -> dict[Address, int]:
@@ -242,7 +244,17 @@ def _tick_price(state: ContractState, stream: StreamId) -> int:
     return rate.per_tick + tick_interval_s(phase) * rate.per_second
 
 
-def _is_on_chain(state: ContractState, certified: CertifiedTick) -> bool:
+def newest_table(state: ContractState, original: ExecutionId) -> int:
+    """Return the timestamp of the newest table under which an execution or one of its renewals has run."""
+    return max(
+        phase.started.reference_timestamp
+        for execution in state.executions.values()
+        for phase in execution.phases.values()
+        if execution.payload == state.executions[original].payload and phase.started is not None
+    )
+
+
+def is_on_chain(state: ContractState, certified: CertifiedTick) -> bool:
     """Return False if a reorg has restarted the tick's attempt at another time or under another table."""
     execution, phase = certified.stream.execution, certified.stream.phase
     started = state.executions[execution].phase(phase).started
@@ -252,5 +264,6 @@ def _is_on_chain(state: ContractState, certified: CertifiedTick) -> bool:
     )
 
 
-def _label(execution: ExecutionId) -> str:
+def short_id(execution: ExecutionId) -> str:
+    """Return the start of an execution's ID, for a violation."""
     return f"0x{execution.hex()[:8]}"

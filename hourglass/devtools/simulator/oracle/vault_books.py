@@ -1,0 +1,184 @@
+"""Rebuilds the payments of the at-cost vault from a chain's transactions and logs, without the vault's own records."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from hourglass.chain.calls import CallContract, ExecuteWorkflow
+from hourglass.chain.codec import load_contract
+from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT, CONTRACT, Stream, Table
+from hourglass.testing.fakes.chain.ledger import MinedBlock, PooledTransaction
+from hourglass.workflow.identifiers import Address, ExecutionId
+
+DAY_S = 86_400
+
+
+class Entry(NamedTuple):
+    """One event of the vault."""
+
+    name: str
+    fields: dict[str, Any]
+    mined: MinedBlock
+    transaction: PooledTransaction
+
+    @property
+    def at(self) -> int:
+        """The block's timestamp."""
+        return self.mined.header.timestamp
+
+
+def read_entries(mined: MinedBlock) -> list[Entry]:
+    """Return a block's events of the vault, in order."""
+    sent = {transaction.tx_hash: transaction for transaction in mined.transactions}
+    return [
+        Entry(*event, mined, sent[log.tx_hash])
+        for log in mined.logs
+        if log.emitter == AT_COST_VAULT
+        and (event := load_contract(CONTRACT).event(list(log.topics), log.data))
+    ]
+
+
+def ether_moved(mined: MinedBlock, entries: list[Entry]) -> int:
+    """Return the ether that a block sent to the vault, less the ether that left it."""
+    total = sum(
+        transaction.call.value_wei
+        for transaction, receipt in zip(mined.transactions, mined.receipts, strict=True)
+        if receipt.succeeded
+        and isinstance(transaction.call, CallContract)
+        and transaction.call.to == AT_COST_VAULT
+    )
+    for entry in entries:
+        call = entry.transaction.call
+        if entry.name in ("Withdrawn", "SharePaid"):
+            total -= entry.fields["amount"]
+        elif entry.name == "Locked" and not is_from_balance(entry):
+            total += call.value_wei if isinstance(call, ExecuteWorkflow) else entry.fields["amount"]
+    return total
+
+
+def is_from_balance(locked: Entry) -> bool:
+    """Return True if a start sent no ether: either a sponsor paid, or the initiator's own balance."""
+    call, initiator = (
+        locked.transaction.call,
+        locked.mined.state.executions[locked.fields["executionId"]].initiator,
+    )
+    return not call.value_wei if isinstance(call, ExecuteWorkflow) else locked.fields["payer"] != initiator
+
+
+@dataclass(slots=True)
+class PoolBooks:
+    """What one table has earned and been paid."""
+
+    table: Table
+    fees: list[Entry] = field(default_factory=list)
+    """The results and recounts that changed the pool."""
+    paid: Counter[Address] = field(default_factory=Counter)
+    payout: Entry | None = None
+    signers: dict[tuple[ExecutionId, int], frozenset[Address]] = field(default_factory=dict)
+    """The operators in each result's certificate. A result that all operators of a BN254 table signed is left out."""
+
+
+@dataclass(slots=True)
+class VaultBooks:
+    """The vault's payments, from a chain's first block to some head."""
+
+    locks: dict[ExecutionId, Entry] = field(default_factory=dict)
+    results: dict[Stream, Entry] = field(default_factory=dict)
+    """The results of streams."""
+    tick_fees: dict[Stream, int] = field(default_factory=lambda: defaultdict(int))
+    spent: Counter[tuple[Address, int]] = field(default_factory=Counter)
+    """What each balance has paid on each day. An execution's fees belong to the day of its start."""
+    budgets: dict[Address, int] = field(default_factory=dict)
+    overdrafts: list[Entry] = field(default_factory=list)
+    """The starts and spenders' payments that a balance made although its budget was spent."""
+    pools: dict[bytes, PoolBooks] = field(default_factory=dict)
+    counts: Counter[str] = field(default_factory=Counter)
+    """The number of events, by name."""
+    phase_fee: int = 0
+    _certificate: Entry | None = None
+    """The event that names the signers or non-signers of the next result."""
+
+    def add(self, entry: Entry) -> None:
+        """Add the chain's next event."""
+        name, fields = entry.name, entry.fields
+        self.counts[name] += 1
+        match name:
+            case "TermsSet":
+                self.phase_fee = fields["terms"][0]
+            case "BudgetSet":
+                self.budgets[fields["account"]] = fields["perDay"]
+            case "Locked":
+                self.locks[fields["executionId"]] = entry
+                if is_from_balance(entry) and self._budget_left(entry) <= 0:
+                    self.overdrafts.append(entry)
+            case "PhaseMissed" | "PhaseSigned":
+                self._certificate = entry
+            case "Spent":
+                if fields["amount"] > self._budget_left(entry):
+                    self.overdrafts.append(entry)
+                self.spent[fields["payer"], entry.at // DAY_S] += fields["amount"]
+            case "GasPaid":
+                self._charge(entry, gas=fields["amount"])
+            case "Rebated":
+                self._charge(entry, fees=-fields["amount"])
+            case "ResultPaid" | "Recounted":
+                self._add_fees(entry)
+            case _:
+                self._add_pool_event(entry)
+
+    def _add_pool_event(self, entry: Entry) -> None:
+        fields = entry.fields
+        match entry.name:
+            case "PoolOpened":
+                self.pools.setdefault(fields["pool"], PoolBooks(Table(*fields["table"])))
+            case "SharePaid":
+                self.pools[fields["pool"]].paid[fields["account"]] += fields["amount"]
+            case "PoolPaid":
+                self.pools[fields["pool"]].payout = entry
+
+    def _add_fees(self, entry: Entry) -> None:
+        fields, state = entry.fields, entry.mined.state
+        execution, index = state.executions[fields["executionId"]], fields["phaseIndex"]
+        started = execution.phase(index).started
+        assert started is not None
+        stream = Stream(execution.execution_id, index, fields.get("attempt", started.attempt))
+        if entry.name == "Recounted":
+            self._charge(entry, fees=fields["change"])
+            self.tick_fees[stream] += fields["change"]
+        else:
+            self._charge(entry, fields["fees"], fields["gas"] + fields["margin"])
+            if state.workflows[execution.workflow_id].definition.phases[index].is_stream:
+                self.results[stream] = entry
+                self.tick_fees[stream] += fields["fees"] - self.phase_fee
+        table = started.operator_set.avs, started.operator_set.number, started.reference_timestamp
+        for pool in self.pools.values():
+            if pool.table[:3] == table:
+                pool.fees.append(entry)
+                if self._certificate is not None:
+                    members = state.table(started.operator_set, started.reference_timestamp)
+                    assert members is not None
+                    pool.signers[stream[:2]] = _signers_of(self._certificate, members.operators)
+        self._certificate = None
+
+    def _charge(self, entry: Entry, fees: int = 0, gas: int = 0) -> None:
+        if is_from_balance(locked := self.locks[entry.fields["executionId"]]):
+            self.spent[locked.fields["payer"], locked.at // DAY_S] += fees
+            self.spent[locked.fields["payer"], entry.at // DAY_S] += gas
+
+    def _budget_left(self, entry: Entry) -> int:
+        payer = entry.fields["payer"]
+        return self.budgets.get(payer, 0) - self.spent[payer, entry.at // DAY_S]
+
+    def locks_from_balance(self, payer: Address) -> Iterator[Entry]:
+        """Yield the starts that a payer's balance paid for."""
+        return (
+            lock for lock in self.locks.values() if lock.fields["payer"] == payer and is_from_balance(lock)
+        )
+
+
+def _signers_of(certificate: Entry, members: Sequence[Any]) -> frozenset[Address]:
+    if certificate.name == "PhaseSigned":
+        return frozenset(member.address for member in members if member.key in certificate.fields["signers"])
+    missed = certificate.fields["operatorIndices"]
+    return frozenset(member.address for index, member in enumerate(members) if index not in missed)
