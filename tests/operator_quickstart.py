@@ -66,10 +66,8 @@ class QuickstartReader(Reader):
         elif line.startswith("hourglass agent approve"):
             await self._approve()
         else:
-            claim, withdraw = hourglass_commands("docs/operators/join-an-avs.md", "## Collect your pay")
-            # A short stream's share is worth less than its gas, and is claimed only if its execution is named.
-            command = {"claim": f"{claim} $EXECUTION", "withdraw": withdraw}[line.split()[2]]
-            await self._run_at_home(command.replace("SAFE", "$SAFE"))
+            (show,) = hourglass_commands("docs/operators/join-an-avs.md", "## Collect your pay")
+            assert terminal.variables["SAFE"] in await self._run_at_home(show)
 
     async def _run_at_home(self, line: str) -> str:
         terminal = Terminal(OPERATOR, self._home, self._terminal.variables, self._terminal.safes)
