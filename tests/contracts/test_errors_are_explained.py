@@ -15,6 +15,7 @@ SOURCES = [
     ("IECDSACertificateVerifier", "IECDSACertificateVerifierErrors"),
     ("IEcdsaOperatorTable", "IEcdsaOperatorTable"),
     ("IFeeVault", "IFeeVaultErrors"),
+    ("IAtCostVault", "IAtCostVault"),
     ("IStreamMeter", "IStreamMeter"),
     ("BN254", "BN254"),
     ("OperatorInfoTree", "OperatorInfoTree"),

@@ -171,17 +171,18 @@ contract AtCostVault is VaultBalances {
     ) private {
         Escrow storage escrow = _requireEscrow(executionId);
         uint256 gas = settlement.submitter == address(0) ? 0 : _takeGas(escrow, _submissionCost(escrow, settlement));
-        (uint256 fees, bool isLast) = _chargeResult(executionId, phaseIndex, table);
+        bytes32 key = _keyOf(table);
+        (uint256 fees, bool isLast) = _chargeResult(executionId, phaseIndex, _openPool(key, table));
         // `close` follows, but its gas is not reimbursed. The expensive part of it is done here.
         if (isLast && (escrow.streams != 0 || escrow.flags & HELD != 0)) _end(executionId, escrow);
         uint256 margin = 0;
         if (settlement.submitter != address(0)) {
             _gasPaidBack += gasAtEntry - gasleft();
             gas += _takeGas(escrow, _costSince(gasAtEntry, _terms[escrow.termsId]));
-            margin = _chargeMargin(escrow, _pools[_keyOf(table)]);
+            margin = _chargeMargin(escrow, _pools[key]);
             _give(settlement.submitter, gas);
         }
-        emit ResultPaid(executionId, phaseIndex, _keyOf(table), fees, gas, margin);
+        emit ResultPaid(executionId, phaseIndex, key, fees, gas, margin);
     }
 
     /// @dev Also records that the submitter is active.
@@ -207,7 +208,7 @@ contract AtCostVault is VaultBalances {
     /// @dev Charges the phase fee, and a stream's ticks that were due.
     /// @return fees The wei that went into the pool.
     /// @return isLast True if the result is known to have ended the execution.
-    function _chargeResult(bytes32 executionId, uint32 phaseIndex, Table memory table)
+    function _chargeResult(bytes32 executionId, uint32 phaseIndex, Pool storage pool)
         private
         returns (uint256 fees, bool isLast)
     {
@@ -219,10 +220,10 @@ contract AtCostVault is VaultBalances {
             Types.PhaseView memory phase = machine.getPhase(executionId, phaseIndex);
             isLast = phase.executionStatus != Types.ExecutionStatus.RUNNING;
             uint256 ticks;
-            (ticks, earlier) = _completeStream(executionId, phaseIndex, phase, _pools[_keyOf(table)]);
+            (ticks, earlier) = _completeStream(executionId, phaseIndex, phase, pool);
             fees += ticks;
         }
-        fees = _chargeFees(executionId, table, fees, earlier);
+        fees = _chargeFees(executionId, pool, fees, earlier);
     }
 
     /// @dev Returns the price of the ticks that were due, in all and before today. Both are zero for any other phase.

@@ -166,6 +166,8 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     address internal transient _nextPayer;
     /// @dev The execution whose escrow must still pay for the running call.
     bytes32 internal transient _timingOut;
+    /// @dev The gas of this transaction's payouts that may have come back as storage refunds.
+    uint256 internal transient _refundableGas;
 
     modifier onlyMachine() {
         if (msg.sender != address(machine)) revert OnlyMachine(address(machine), msg.sender);
@@ -253,12 +255,11 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
 
     /// @dev Moves fees into a table's pool, and returns the amount. Never reverts, so that no result depends on it.
     /// @param earlier The part of `wanted` for ticks before today, which does not count against today's budget.
-    function _chargeFees(bytes32 executionId, Table memory table, uint256 wanted, uint256 earlier)
+    function _chargeFees(bytes32 executionId, Pool storage pool, uint256 wanted, uint256 earlier)
         internal
         returns (uint256 fees)
     {
         Escrow storage escrow = _escrows[executionId];
-        Pool storage pool = _openPool(table);
         fees = Math.min(Math.min(wanted, escrow.fees), _roomIn(pool));
         uint256 rebate = Math.min(fees, _shared.rebate);
         if (rebate != 0) {
@@ -310,14 +311,14 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         return uint256(pool.operators) + pool.aggregators + pool.protocol;
     }
 
-    function _roomIn(Pool memory pool) internal pure returns (uint256) {
-        return type(uint72).max - _totalOf(pool);
+    function _roomIn(Pool storage pool) internal view returns (uint256) {
+        return uint256(type(uint72).max) - pool.operators - pool.aggregators - pool.protocol;
     }
 
-    function _openPool(Table memory table) private returns (Pool storage pool) {
-        bytes32 key = _keyOf(table);
+    /// @param key The table's key.
+    function _openPool(bytes32 key, Table memory table) internal returns (Pool storage pool) {
         pool = _pools[key];
-        if (_totalOf(pool) != 0) return pool;
+        if (pool.operators | pool.aggregators | pool.protocol != 0) return pool;
         pool.sinceDay = uint16(_today());
         emit PoolOpened(key, table);
     }
@@ -360,7 +361,10 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
 
     /// @dev Returns an account's position in the list of aggregators, from 1, or zero if it is not listed.
     function _positionOf(address account) internal view returns (uint256) {
-        address[] memory aggregators = machine.aggregators();
+        return _positionIn(machine.aggregators(), account);
+    }
+
+    function _positionIn(address[] memory aggregators, address account) internal pure returns (uint256) {
         for (uint256 i = 0; i < aggregators.length; ++i) {
             if (aggregators[i] == account) return i + 1;
         }
@@ -370,8 +374,11 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     /// @dev Only a plain account has certainly paid intrinsic gas and calldata for this one call.
     /// @param calldataGas A lower bound on the gas of the calldata, beyond a selector and a hash.
     function _startMeasuring(uint256 calldataGas) internal view returns (uint256) {
-        bool isDirect = msg.sender == tx.origin && msg.sender.code.length == 0;
-        return gasleft() + (isDirect ? GasPayments.TRANSACTION_GAS + calldataGas : 0);
+        return gasleft() + (_isDirect() ? GasPayments.TRANSACTION_GAS + calldataGas : 0);
+    }
+
+    function _isDirect() internal view returns (bool) {
+        return msg.sender == tx.origin && msg.sender.code.length == 0;
     }
 
     /// @dev The result is at least 1 wei, so that a gas estimate at a price of zero includes the payment.

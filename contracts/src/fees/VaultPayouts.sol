@@ -19,10 +19,13 @@ contract VaultPayouts is VaultLedger {
     /// @dev An aggregator shares in a payout if it has submitted a result within about this many days.
     uint256 private constant ACTIVE_DAYS = 42;
     uint256 private constant CORRECTION_TIME = 3 days;
-    /// @dev Lower bounds on a payout's gas, which all recipients bear in proportion. The aggregators bear the rest, so
-    /// they cannot gain from a payout.
-    uint256 private constant BASE_GAS = 80_000;
-    uint256 private constant OPERATOR_GAS = 20_000;
+    /// @dev Lower bounds on a payout's gas. The aggregators bear the rest, so they cannot gain from a payout.
+    uint256 private constant BASE_GAS = 110_000;
+    uint256 private constant OPERATOR_GAS = 28_000;
+    /// @dev The aggregators bear that lower bound up to this part of their earnings.
+    uint256 private constant AGGREGATORS_QUOTIENT = 4;
+    /// @dev An upper bound on the storage refund for deleting a `Payout`, before and after the Amsterdam fork.
+    uint256 private constant DELETION_REFUND_GAS = 26_000;
     /// @dev A lower bound on the calldata gas of a BN254 table's entry.
     uint256 private constant ENTRY_CALLDATA_GAS = 1_500;
     /// @dev The gas for a recipient's code. It is enough for a multisig behind a proxy.
@@ -45,7 +48,7 @@ contract VaultPayouts is VaultLedger {
         bytes32 key = _keyOf(table);
         if (_payouts[key].pool.sinceDay != 0) revert PayoutNotDue(0);
         Pool memory pool = _takePool(key);
-        _admit(pool, false);
+        _admit(machine.aggregators(), pool, false);
         _payouts[key].pool = pool;
     }
 
@@ -53,7 +56,7 @@ contract VaultPayouts is VaultLedger {
     /// AVS. A recipient that rejects ether gets a credit. The earnings pay for a listed aggregator's gas.
     /// Requirements: the first earnings are 7 days old, and none can still be recounted (PayoutNotDue); the caller is a
     /// listed aggregator, or reports no absence and they are 35 days old (NotAnAggregator); the page is the table's next
-    /// (OtherPage); an aggregator's gas takes at most half of the earnings (PoolTooSmall).
+    /// (OtherPage); an aggregator's gas takes at most half of the operators' and the AVS's earnings (PoolTooSmall).
     function payOut(Table calldata table, Page calldata page) external nonReentrant {
         uint256 gasAtStart = _startMeasuring(page.infos.length * ENTRY_CALLDATA_GAS);
         bytes32 key = _keyOf(table);
@@ -62,7 +65,8 @@ contract VaultPayouts is VaultLedger {
         if (!isStored) payout.pool = _takePool(key);
         uint256 heldUntil = uint256(payout.pool.heldUntilHour) * 1 hours;
         if (block.timestamp < heldUntil) revert PayoutNotDue(heldUntil);
-        bool isAggregator = _admit(payout.pool, page.missedBps.length != 0);
+        address[] memory aggregators = machine.aggregators();
+        bool isAggregator = _admit(aggregators, payout.pool, page.missedBps.length != 0);
         if (page.first != payout.nextOperator) revert OtherPage(payout.nextOperator);
         TablePages.Members memory members = TablePages.read(machine, KEY_REGISTRAR, table, page);
         if (page.first == 0 && isAggregator) _setAsideGas(payout.pool, members.tableSize);
@@ -70,9 +74,11 @@ contract VaultPayouts is VaultLedger {
         // The payout is stored before any recipient's code runs, so that nothing can take from it twice.
         uint256[] memory shares = _sharesOf(payout, members);
         if (payout.nextOperator < members.tableSize) _payouts[key] = payout;
-        else if (isStored) delete _payouts[key];
+        else if (isStored) _deletePayout(key);
         _payOperators(key, payout.pool.sinceDay, page, members.operators, shares);
-        if (payout.nextOperator >= members.tableSize) return _finish(key, payout, isAggregator ? gasAtStart : 0);
+        if (payout.nextOperator >= members.tableSize) {
+            return _finish(key, payout, aggregators, isAggregator ? gasAtStart : 0);
+        }
         if (!isAggregator) return;
         uint256 cost = Math.min(_sendersPart(gasAtStart), payout.pool.aggregators);
         _payouts[key].pool.aggregators -= uint72(cost);
@@ -158,24 +164,34 @@ contract VaultPayouts is VaultLedger {
         emit PoolSealed(key, pool);
     }
 
-    function _admit(Pool memory pool, bool reportsAbsences) private view returns (bool isAggregator) {
-        isAggregator = _positionOf(msg.sender) != 0;
+    function _deletePayout(bytes32 key) private {
+        delete _payouts[key];
+        _refundableGas += DELETION_REFUND_GAS;
+    }
+
+    function _admit(address[] memory aggregators, Pool memory pool, bool reportsAbsences)
+        private
+        view
+        returns (bool isAggregator)
+    {
+        isAggregator = _positionIn(aggregators, msg.sender) != 0;
         if (!isAggregator && (reportsAbsences || _today() < pool.sinceDay + PUBLIC_DAYS)) {
             revert NotAnAggregator(msg.sender);
         }
     }
 
-    /// @dev Moves the operators' and the AVS's part of the gas to the aggregators, who advance all of it.
+    /// @dev Moves the operators' and the AVS's part of the gas to the aggregators, who advance all of it. That part does
+    /// not depend on the operators' earnings, or else a renewal would raise it.
     function _setAsideGas(Pool memory pool, uint256 tableSize) private view {
-        uint256 total = _totalOf(pool);
         uint256 cost = (BASE_GAS + OPERATOR_GAS * tableSize) * GasPrices.refunded(_current().maxGasPrice);
-        if (total == 0) return;
-        if (2 * cost > total) revert PoolTooSmall(total, cost);
-        (uint72 operators, uint72 protocol) =
-            (uint72(pool.operators * cost / total), uint72(pool.protocol * cost / total));
-        pool.operators -= operators;
-        pool.protocol -= protocol;
-        pool.aggregators += operators + protocol;
+        cost = Math.saturatingSub(cost, pool.aggregators / AGGREGATORS_QUOTIENT);
+        if (cost == 0 || _totalOf(pool) == 0) return;
+        uint256 others = uint256(pool.operators) + pool.protocol;
+        if (2 * cost > others) revert PoolTooSmall(others, cost);
+        uint256 protocol = pool.protocol * cost / others;
+        pool.operators -= uint72(cost - protocol);
+        pool.protocol -= uint72(protocol);
+        pool.aggregators += uint72(cost);
     }
 
     /// @dev Advances the payout past the page. A faulty table can take no more than its own earnings.
@@ -244,45 +260,43 @@ contract VaultPayouts is VaultLedger {
     }
 
     /// @param gasAtStart Zero if the caller is not reimbursed.
-    function _finish(bytes32 key, Payout memory payout, uint256 gasAtStart) private {
-        uint256 amount = uint256(payout.pool.aggregators) + (payout.pool.operators - payout.paid) + _shared.aggregators;
-        _shared.aggregators = 0;
+    function _finish(bytes32 key, Payout memory payout, address[] memory aggregators, uint256 gasAtStart) private {
         emit PoolPaid(key, payout.pool.sinceDay);
         _payShare(key, _current().protocolRecipient, payout.pool.protocol);
-        address[] memory active = _activeAggregators();
+        uint256 amount = uint256(payout.pool.aggregators) + (payout.pool.operators - payout.paid) + _shared.aggregators;
+        uint256 active = _keepActive(aggregators);
         uint256 cost = gasAtStart == 0 ? 0 : Math.min(amount, _sendersPart(gasAtStart));
-        uint256 share = active.length == 0 ? 0 : (amount - cost) / active.length;
         // What does not divide evenly waits for the next payout.
-        _shared.aggregators += uint96(amount - cost - share * active.length);
+        _shared.aggregators = uint96((amount - cost) % active);
         _give(msg.sender, cost);
-        for (uint256 i = 0; i < active.length; ++i) {
-            _payShare(key, active[i], share);
+        for (uint256 i = 0; i < active; ++i) {
+            _payShare(key, aggregators[i], (amount - cost) / active);
         }
     }
 
-    /// @dev Recipients' code may have earned storage refunds, so the sender gets four fifths of the measured gas.
+    /// @dev The sender does not get the gas that storage refunds may have returned. A sender with code can also create
+    /// and delete a `Payout` in one transaction, so the largest possible refund is assumed for it.
     function _sendersPart(uint256 gasAtStart) private view returns (uint256 cost) {
         cost = _costSince(gasAtStart, _current());
-        return cost - cost / REFUND_QUOTIENT;
+        uint256 refund = cost / REFUND_QUOTIENT;
+        if (_isDirect()) refund = Math.min(refund, _refundableGas * GasPrices.refunded(_current().maxGasPrice));
+        return cost - refund;
     }
 
-    /// @dev Returns the listed aggregators with a recent result, or all of them if none has one.
-    function _activeAggregators() private view returns (address[] memory active) {
-        active = machine.aggregators();
-        uint256 count = 0;
-        for (uint256 i = 0; i < active.length; ++i) {
-            if (_activeOn[active[i]] + ACTIVE_DAYS >= _today()) active[count++] = active[i];
+    /// @dev Copies the aggregators with a recent result to the front, and returns their number. If none has one, all count.
+    function _keepActive(address[] memory aggregators) private view returns (uint256 count) {
+        for (uint256 i = 0; i < aggregators.length; ++i) {
+            if (_activeOn[aggregators[i]] + ACTIVE_DAYS >= _today()) aggregators[count++] = aggregators[i];
         }
-        if (count == 0) return active;
-        assembly ("memory-safe") {
-            mstore(active, count)
-        }
+        return count == 0 ? aggregators.length : count;
     }
 
     function _payShare(bytes32 key, address recipient, uint256 amount) private {
         if (amount == 0) return;
         emit SharePaid(key, recipient, amount);
-        if (gasleft() < TRANSFER_GAS) revert TooLittleGasForPayout(TRANSFER_GAS, gasleft());
+        uint256 gasBefore = gasleft();
+        if (gasBefore < TRANSFER_GAS) revert TooLittleGasForPayout(TRANSFER_GAS, gasBefore);
         if (!_trySend(recipient, amount, RECIPIENT_GAS)) _credit(recipient, amount);
+        else if (recipient.code.length != 0) _refundableGas += Math.saturatingSub(gasBefore, gasleft());
     }
 }

@@ -203,7 +203,8 @@ contract VaultRecounts is VaultLedger {
         uint256 gasAtStart
     ) private {
         uint256 earlier = Math.saturatingSub(charge.earlierTicks, charge.ticks) * charge.tickPrice;
-        uint256 moved = _chargeFees(id.executionId, table, (counted - charge.ticks) * charge.tickPrice, earlier);
+        Pool storage pool = _openPool(_keyOf(table), table);
+        uint256 moved = _chargeFees(id.executionId, pool, (counted - charge.ticks) * charge.tickPrice, earlier);
         if (moved == 0) revert NothingToRecount(charge.ticks);
         emit Recounted(id.executionId, id.phaseIndex, id.attempt, uint32(counted), int256(moved));
         if (charge.isRecounted) _holds[id.executionId].owedGwei = 0;
@@ -229,7 +230,8 @@ contract VaultRecounts is VaultLedger {
         _uncountSpending(escrow, Math.min(moved, (charge.ticks - charge.earlierTicks) * charge.tickPrice));
         emit Recounted(id.executionId, id.phaseIndex, id.attempt, uint32(counted), -int256(moved));
         _hold(id.executionId);
-        _owe(_holds[id.executionId], Math.min(moved, _costSince(gasAtStart, _terms[escrow.termsId])));
+        // The transfer is part of the refund, whose sender is reimbursed for it.
+        _owe(_holds[id.executionId], Math.min(moved, _costSince(gasAtStart - PAYMENT_GAS, _terms[escrow.termsId])));
     }
 
     /// @dev One recounter is owed for each execution.

@@ -156,7 +156,8 @@ interface IAtCostVault is IFeeVaultEvents, IFeeVaultErrors {
     error RefundNotDue(uint256 dueAt);
     /// @notice The pool cannot be sealed or paid before `dueAt`. Zero means that it has nothing for this call.
     error PayoutNotDue(uint256 dueAt);
-    /// @notice The payout's gas would take more than half of the pool. Wait for more earnings or cheaper gas.
+    /// @notice The payout's gas would take more than half of what the operators and the AVS have earned. Wait for more
+    /// earnings or cheaper gas.
     error PoolTooSmall(uint256 pool, uint256 gasCost);
     /// @notice The page is not the table's next, or its entries, proof or absences do not match it. Send the page that
     /// starts at `first`.

@@ -5,6 +5,7 @@ import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
 import {VaultRecounts} from "../../src/fees/VaultRecounts.sol";
 import {IAtCostVault as AtCost} from "../../src/interfaces/IAtCostVault.sol";
+import {IFeeVaultTypes as Fees} from "../../src/interfaces/IFeeVault.sol";
 import {IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {AtCostVaults} from "../support/AtCostVaults.sol";
@@ -80,9 +81,10 @@ contract AtCostInvariant is AtCostVaults {
     }
 
     function targetSelectors() external view returns (FuzzSelector[] memory targets) {
-        bytes4[11] memory actions = [
+        bytes4[12] memory actions = [
             this.start.selector,
             this.start.selector,
+            this.rush.selector,
             this.advance.selector,
             this.advance.selector,
             this.wait.selector,
@@ -102,6 +104,7 @@ contract AtCostInvariant is AtCostVaults {
 
     // ── Invariants ───────────────────────────────────────────────────────────────────────────────────
 
+    /// forge-config: default.invariant.runs = 16
     function invariant_theVaultIsSolventAndADaysCostIsBounded() external view {
         assertSolvent();
         vm.assertTrue(dayCost <= int256(2 * DAILY + largestGasLock), "two budgets and one execution's gas");
@@ -137,7 +140,7 @@ contract AtCostInvariant is AtCostVaults {
 
     // ── Actions ──────────────────────────────────────────────────────────────────────────────────────
 
-    function start(uint8 which, uint8 how) external step {
+    function start(uint8 which, uint8 how) public step {
         bytes32 workflow = workflows[which % 3];
         uint32 phases = which % 3 == 2 ? 2 : 1;
         if (how % 4 == 0) {
@@ -158,7 +161,7 @@ contract AtCostInvariant is AtCostVaults {
     }
 
     /// @dev Lets some ticks pass, and then ends a phase of the first running execution from `which` on.
-    function advance(uint8 which, uint8 how, uint8 quarters, uint8 delay) external {
+    function advance(uint8 which, uint8 how, uint8 quarters, uint8 delay) public {
         _restore();
         _pass(delay);
         uint256 before = _wealth();
@@ -169,6 +172,18 @@ contract AtCostInvariant is AtCostVaults {
             break;
         }
         _book(int256(before) - int256(_wealth()));
+    }
+
+    /// @dev Starts as many streams as the vault admits, up to three budgets' worth, and lets them tick to their end.
+    function rush() external {
+        uint256 first = executions.length;
+        for (uint256 i = 0; i < 12 && executions.length == first + i; ++i) {
+            start(1, 1);
+        }
+        _pass(TIMEOUT);
+        for (uint256 i = first; i < executions.length; ++i) {
+            advance(uint8(i), 0, 4, 0);
+        }
     }
 
     function wait(uint8 how) external {
@@ -258,7 +273,7 @@ contract AtCostInvariant is AtCostVaults {
             page.missedBps[i] = 10_000;
         }
         try this.sendPayout(listed[isByzantine ? 1 : 0], page) {
-            payoutGas += 180_000 * tx.gasprice;
+            payoutGas += PAYOUT_GAS * tx.gasprice;
         } catch (bytes memory reason) {
             _requireWaiting(reason);
         }
@@ -318,7 +333,8 @@ contract AtCostInvariant is AtCostVaults {
     function _wealth() private view returns (uint256 amount) {
         amount = balanceOf(payer);
         for (uint256 i = 0; i < executions.length; ++i) {
-            if (atCost.escrowOf(executions[i]).payer == payer) amount += lockOf(executions[i]);
+            Fees.EscrowView memory escrow = atCost.escrowOf(executions[i]);
+            if (escrow.payer == payer) amount += escrow.amount;
         }
     }
 

@@ -25,6 +25,8 @@ abstract contract AtCostVaults is MeteredStreams {
     /// @dev The gas that one phase locks at BASE_FEE.
     uint256 internal constant GAS_LOCK = 1_000_000 * 1.1 gwei;
     uint256 internal constant MARGIN = 200_000 * BASE_FEE;
+    /// @dev The vault's lower bound on the gas of a payout to five operators.
+    uint256 internal constant PAYOUT_GAS = 250_000;
     uint256 internal constant BALANCE = 1 ether;
     uint80 internal constant BUDGET = 0.1 ether;
 

@@ -5,6 +5,19 @@ import {IAtCostVault as AtCost} from "../../src/interfaces/IAtCostVault.sol";
 import {AtCostVaults} from "../support/AtCostVaults.sol";
 import {RefusingReceiver} from "../support/Receivers.sol";
 
+interface StorageVm {
+    function store(address account, bytes32 slot, bytes32 value) external;
+}
+
+/// @dev Earns a storage refund for the sender of its payment.
+contract ClearingReceiver {
+    uint256 private slot;
+
+    receive() external payable {
+        delete slot;
+    }
+}
+
 contract BurningReceiver {
     receive() external payable {
         while (true) {}
@@ -61,17 +74,34 @@ contract AtCostPayoutsTest is AtCostVaults {
         vm.assertEq(listed[1].balance, (FEE * 15 / 100 + MARGIN) / 2, "half");
     }
 
-    function test_everybodyBearsAPartOfAPayoutsGas() external solvent {
+    function test_theAggregatorsBearAPayoutsGasUpToAQuarterOfTheirEarnings() external solvent {
         setGas(BASE_FEE, GAS_PRICE);
         payOutBy(listed[1], tables[0], pageOf(tables[0]));
-        uint256 part = EARNED * (180_000 * GAS_PRICE) / (FEE + MARGIN);
-        vm.assertEq(operatorAt(0).balance, (EARNED - part) / 6, "in proportion");
-        vm.assertTrue(listed[1].balance > 150_000 * GAS_PRICE, "the sender is reimbursed");
+        uint256 rest = PAYOUT_GAS * GAS_PRICE - (FEE * 15 / 100 + MARGIN) / 4;
+        vm.assertEq(TREASURY.balance, FEE / 10 - rest * 10 / 85, "the AVS bears the rest in proportion");
+        vm.assertEq(operatorAt(0).balance, (EARNED - (rest - rest * 10 / 85)) / 6, "and so do the operators");
+    }
+
+    function test_aSenderGetsItsGasExceptForPossibleStorageRefunds() external {
+        setGas(0.1 gwei, 0.1 gwei);
+        // Measured gas grows by 25,000 for a recipient that does not exist yet.
+        for (uint256 i = 0; i < accounts.length; ++i) {
+            money.deal(accounts[i], 1);
+        }
+        uint256 snapshot = vm.snapshotState();
+        (uint256 used, uint256 repaid) = _measurePayout();
+        vm.assertTrue(repaid < used && repaid + 35_000 > used, "with plain accounts");
+        vm.revertToState(snapshot);
+        vm.etch(operatorAt(0), type(ClearingReceiver).runtimeCode);
+        StorageVm(address(vm)).store(operatorAt(0), 0, bytes32(uint256(1)));
+        (uint256 usedWithCode, uint256 repaidWithCode) = _measurePayout();
+        vm.assertTrue(usedWithCode - repaidWithCode > used - repaid + 4_800, "less the refund for a cleared slot");
     }
 
     function test_aPoolWaitsWhileGasWouldTakeMoreThanHalf() external {
-        setGas(4 gwei, 4 gwei);
-        bytes memory error_ = abi.encodeWithSelector(AtCost.PoolTooSmall.selector, FEE + MARGIN, 180_000 * 4 gwei);
+        setGas(2 gwei, 2 gwei);
+        uint256 rest = PAYOUT_GAS * 2 gwei - (FEE * 15 / 100 + MARGIN) / 4;
+        bytes memory error_ = abi.encodeWithSelector(AtCost.PoolTooSmall.selector, FEE * 85 / 100, rest);
         _expectRejected(listed[0], pageOf(tables[0]), error_);
     }
 
@@ -217,6 +247,18 @@ contract AtCostPayoutsTest is AtCostVaults {
 
     function _payOut() private {
         payOutBy(listed[0], tables[0], pageOf(tables[0]));
+    }
+
+    /// @dev Returns a payout's gas before refunds, with the intrinsic gas, and the gas that its idle sender got.
+    function _measurePayout() private returns (uint256 used, uint256 repaid) {
+        bytes memory data = abi.encodeCall(payouts.payOut, (tables[0], pageOf(tables[0])));
+        address target = address(payouts);
+        sendAs(listed[1]);
+        used = gasleft();
+        (bool success,) = target.call(data);
+        used = used - gasleft() + 21_000 + 4 * data.length;
+        vm.assertTrue(success, "paid");
+        repaid = listed[1].balance / tx.gasprice;
     }
 
     function _share(uint256 index) private pure returns (uint256) {

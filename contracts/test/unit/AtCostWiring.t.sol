@@ -137,8 +137,23 @@ contract AtCostWiringTest is AtCostVaults {
         money.deal(listed[0], 0);
         sendAs(listed[0]);
         payouts.payOut(tables[0], page);
-        vm.assertTrue(listed[0].balance + 2 >= 180_000 * GAS_PRICE, "a payout returns the lower bound on its gas");
-        vm.assertTrue(listed[0].balance <= 180_000 * GAS_PRICE + MEMBERS, "and only dust beyond that");
+        vm.assertTrue(listed[0].balance + 2 >= PAYOUT_GAS * GAS_PRICE, "a payout returns the lower bound on its gas");
+        vm.assertTrue(listed[0].balance <= PAYOUT_GAS * GAS_PRICE + MEMBERS, "and only dust beyond that");
+    }
+
+    function test_aRenewalDoesNotRaiseWhatTheAggregatorsGetFromAPayout() external {
+        resultBy(listed[0], fromBalance(action), 0);
+        uint256[2] memory received;
+        for (uint256 i = 0; i < received.length; ++i) {
+            uint256 snapshot = vm.snapshotState();
+            if (i == 1) resultBy(listed[0], _startInTransactionOf(listed[0], watch), 0);
+            skip(7 days);
+            money.deal(listed[0], 0);
+            payOutBy(listed[0], tables[0], pageOf(tables[0]));
+            received[i] = listed[0].balance;
+            vm.revertToState(snapshot);
+        }
+        vm.assertTrue(received[1] <= received[0] + MEMBERS, "at most dust");
     }
 
     function test_anInitiatorCannotAvoidTheMarginByPosingAsARenewalAccount() external solvent {
