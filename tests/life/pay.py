@@ -5,7 +5,7 @@ from collections import Counter
 from hourglass.devtools.simulator.oracle.vault_books import read_entries
 from life.launch import DAY, GWEI, OPERATOR_SET
 
-PAYOUT_WEI = 300_000 * 2 * GWEI
+PAYOUT_WEI = 320_000 * 2 * GWEI
 """An upper bound on the cost of a payout at the usual gas price."""
 DUE_DAYS = {10 * PAYOUT_WEI: 7, 4 * PAYOUT_WEI: 28}
 """The days after which aggregators pay a pool of at least this size."""

@@ -37,7 +37,7 @@ def perform_vault_call(
     """Perform a call of the vault. `perform` calls the state machine. Raises RevertedError where the vault reverts."""
     if not call.data:
         raise revert_error("UnexpectedValue", call.value_wei)
-    match load_contract(CONTRACT).decode_call(call.data):
+    match _decode(call.data):
         case "setTerms", (terms,):
             _set_terms(Balances(progress), Terms(*terms))
         case "timeOut", (execution, index):
@@ -60,12 +60,15 @@ def perform_vault_call(
 
 def read_vault(progress: CallState, data: bytes) -> bytes:
     """Return the result of one of the vault's views. Raises RevertedError where it reverts."""
-    contract = load_contract(CONTRACT)
+    function, arguments = _decode(data)
+    return load_contract(CONTRACT).encode_result(function, *_read(Executions(progress), function, arguments))
+
+
+def _decode(data: bytes) -> tuple[str, tuple[Any, ...]]:
     try:
-        function, arguments = contract.decode_call(data)
+        return load_contract(CONTRACT).decode_call(data)
     except ValueError as error:
         raise revert_error("unknown") from error
-    return contract.encode_result(function, *_read(Executions(progress), function, arguments))
 
 
 def _perform_payer_call(books: Balances, function: str, arguments: tuple[Any, ...], value_wei: int) -> None:

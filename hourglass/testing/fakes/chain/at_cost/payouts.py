@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.common.keccak import keccak
-from hourglass.testing.fakes.chain.at_cost.balances import REFUND_QUOTIENT, Balances
+from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.at_cost.state import (
     BPS,
     DAY_S,
@@ -27,8 +27,8 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, R
 
 PAYOUT_DAYS, PUBLIC_DAYS, ACTIVE_DAYS = 7, 35, 42
 CORRECTION_S = 3 * DAY_S
-BASE_GAS, OPERATOR_GAS = 80_000, 20_000
-"""The gas of a payout that all recipients bear in proportion."""
+BASE_GAS, OPERATOR_GAS = 110_000, 28_000
+"""The gas of a payout that the operators and the AVS bear, unless the aggregators have earned much more."""
 PAGE_DEPTH = 6
 REPORT_ABI = "(bytes32,uint16,uint32,address,(uint32,address,uint72,uint16)[])"
 
@@ -95,7 +95,7 @@ class Payouts(Balances):
         self._pay_operators(table, pool, shares)
         paid += sum(share.share for share in shares)
         cost = self.use_gas(PAYOUT_GAS + PAYOUT_GAS_PER_OPERATOR * len(indices), self.vault.terms[-1])
-        cost = cost - cost // REFUND_QUOTIENT if self.is_aggregator else 0
+        cost = cost if self.is_aggregator else 0
         if indices.stop == len(members.operators):
             self._finish(table, pool.plus(operators=-paid), cost)
             return
@@ -153,13 +153,13 @@ class Payouts(Balances):
 
     def _set_aside_gas(self, pool: Pool, table_size: int) -> Pool:
         price = min(self.call.gas_price_wei, self.vault.terms[-1].max_gas_price_wei)
-        cost = (BASE_GAS + OPERATOR_GAS * table_size) * price
-        if not pool.total:
+        cost = max((BASE_GAS + OPERATOR_GAS * table_size) * price - pool.aggregators // 4, 0)
+        if not cost or not pool.total:
             return pool
-        if 2 * cost > pool.total:
-            raise revert_error("PoolTooSmall", pool.total, cost)
-        operators, protocol = pool.operators * cost // pool.total, pool.protocol * cost // pool.total
-        return pool.plus(-operators, operators + protocol, -protocol)
+        if 2 * cost > (others := pool.operators + pool.protocol):
+            raise revert_error("PoolTooSmall", others, cost)
+        protocol = pool.protocol * cost // others
+        return pool.plus(protocol - cost, cost, -protocol)
 
     def _pay_operators(self, table: Table, pool: Pool, shares: Sequence[Absence]) -> None:
         for share in shares:

@@ -19,7 +19,7 @@ START_GAS, RESULT_GAS, STREAM_RESULT_GAS, DELIVERY_GAS = 360_000, 330_000, 400_0
 """The gas of a keeper's four transactions on the real contracts, with five operators and before the Amsterdam fork."""
 RECOUNT_GAS, RECOUNT_GAS_PER_TICK = 170_000, 170_000
 TIMEOUT_GAS, REFUND_GAS, FORFEIT_GAS = 130_000, 80_000, 70_000
-PAYOUT_GAS, PAYOUT_GAS_PER_OPERATOR = 130_000, 25_000
+PAYOUT_GAS, PAYOUT_GAS_PER_OPERATOR = 140_000, 33_000
 UNMEASURED_GAS = 6_000
 """The part of each call that the vault does not reimburse."""
 
