@@ -97,8 +97,11 @@ CONTRACTS_FOR_PROJECTS = (
     "services/local/Vault",
 )
 """The contracts that generated projects deploy. Their sources ship through the link hourglass/solidity."""
-DENSE = ("Schedules", "StreamMeter")
-"""The contracts that are optimized for size, because they embed other contracts or are near the size limit."""
+PROFILES = {
+    "dense": ("Schedules", "StreamMeter"),
+    "vault": ("fees/AtCostVault", "fees/VaultStarts", "fees/VaultRecounts", "fees/VaultPayouts"),
+}
+"""The contracts that are built with another profile of foundry.toml than the default, by their paths in src/."""
 CALLED_THROUGH = {
     "WorkflowStateMachine": ("WorkflowRegistry",),
     "AtCostVault": ("VaultStarts", "VaultRecounts", "VaultPayouts"),
@@ -138,13 +141,20 @@ def compile_contracts(process_group: int | None = None) -> None:
     """
     build = [str(forge()), "build", "--quiet"]
     subprocess.run(build, cwd=CONTRACTS, check=True, process_group=process_group)
-    subprocess.run(
-        [*build, *(f"src/{name}.sol" for name in DENSE)],
-        cwd=CONTRACTS,
-        env=os.environ | {"FOUNDRY_PROFILE": "dense"},
-        check=True,
-        process_group=process_group,
-    )
+    for profile, paths in PROFILES.items():
+        subprocess.run(
+            [*build, *(f"src/{path}.sol" for path in paths)],
+            cwd=CONTRACTS,
+            env=os.environ | {"FOUNDRY_PROFILE": profile},
+            check=True,
+            process_group=process_group,
+        )
+
+
+def output_folder(name: str) -> Path:
+    """Return the folder with the build of a contract that is exported."""
+    profiles = {Path(path).name: profile for profile, paths in PROFILES.items() for path in paths}
+    return CONTRACTS / "out" / profiles.get(name, "")
 
 
 def exported(name: str) -> str:
@@ -185,7 +195,7 @@ def documented() -> dict[str, dict[str, Any]]:
 
 
 def _artifact(name: str) -> dict[str, Any]:
-    return _read_artifact(CONTRACTS / "out" / ("dense" if name in DENSE else ""), name)
+    return _read_artifact(output_folder(name), name)
 
 
 def _read_artifact(folder: Path, name: str) -> dict[str, Any]:

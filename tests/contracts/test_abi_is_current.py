@@ -17,6 +17,7 @@ ROOT = Path(__file__).parents[2]
 PACKAGE_DATA = ROOT / "hourglass" / "chain" / "abi"
 EXPORTED = (
     "AllocationManagerSlasher",
+    "AtCostVault",
     "CoverAccount",
     "Deliveries",
     "ERC1967Proxy",
@@ -72,6 +73,9 @@ EXPORTED = (
     "Treasury",
     "TriggerConditions",
     "TrustPolicy",
+    "VaultPayouts",
+    "VaultRecounts",
+    "VaultStarts",
     "WorkflowAVSRegistrar",
     "WorkflowRegistry",
     "WorkflowStarter",
@@ -139,7 +143,7 @@ def test_every_contract_can_be_deployed_on_the_amsterdam_fork(name: str) -> None
 @pytest.mark.processes
 @pytest.mark.parametrize("name", EXPORTED)
 def test_every_contract_leaves_room_below_the_size_limit(name: str, compiled: ModuleType) -> None:
-    folder = compiled.CONTRACTS / "out" / ("dense" if name in compiled.DENSE else "")
+    folder = compiled.output_folder(name)
     artifact = folder / f"{name}.sol" / f"{name}.json"
     runtime = json.loads(artifact.read_text("utf-8"))["deployedBytecode"]["object"].removeprefix("0x")
     assert 0 < len(runtime) // 2 <= SIZE_LIMIT - ROOM
