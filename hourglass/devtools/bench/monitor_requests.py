@@ -3,8 +3,7 @@
 Each monitor is a project from the `security-monitor` template, with its own schedule, consumer, trust policy and stream
 fees, on a local chain with the real contracts. The aggregator has the jobs and settings of `hourglass aggregator run`.
 
-Ticks cause no requests in an aggregator, so the monitors tick rarely. A short fee period puts no settlement into the
-first of two equal windows, and one into the second. The difference counts at the template's real rate of settlements.
+Ticks cause no requests in an aggregator, so the monitors tick rarely.
 Forecasts are refreshed too rarely for a window, so one refresh is measured afterwards and counts at its real rate.
 """
 
@@ -45,7 +44,7 @@ from hourglass.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
-from hourglass.operations.project.templates import TEMPLATES, write_project
+from hourglass.operations.project.templates import write_project
 from hourglass.operations.registration import register
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
@@ -73,7 +72,7 @@ TIMEOUT_S = 120
 
 
 async def measure(counts: Sequence[int], hours: int) -> list[dict[str, Any]]:
-    """Return a row for each number of monitors. Each of the two windows lasts for `hours`."""
+    """Return a row for each number of monitors. Requests are counted for `hours`."""
     set_up_logs(logging.ERROR)
     return [await _measure(count, hours * 3_600) for count in sorted(counts)]
 
@@ -83,22 +82,11 @@ def _warm_up_s(count: int) -> int:
     return WARM_UP_S + round(count // forecasts.MAX_READS_PER_REFRESH * LIST_REFRESH_S)
 
 
-def _settlements_per_day() -> float:
-    """Return how often the unchanged template settles at the default fees."""
-    (interval_s,) = map(
-        int, INTERVAL_OPTION.findall((TEMPLATES / TEMPLATE / "workflow.py").read_text("utf-8"))
-    )
-    return DAY_S / (FEES.stream_rate.period_ticks(interval_s) * interval_s)
-
-
 async def _measure(count: int, seconds: int) -> dict[str, Any]:
     async with Anvil.start(extra_arguments=("--prune-history", str(STATE_BLOCKS))) as anvil:
         aggregator, operator = anvil.accounts[1], anvil.accounts[-1]
         registration = OperatorRegistration(operator.address, KEYS[0], {SET: (1,)})
-        fees = FEES.model_copy(
-            update={"stream_fee_per_tick": 0, "stream_period_s": _warm_up_s(count) + seconds * 3 // 2}
-        )
-        deployed = await deploy_local(anvil, [registration], [aggregator.address], with_fees=fees)
+        deployed = await deploy_local(anvil, [registration], [aggregator.address], with_fees=FEES)
         await anvil.fund(deployed.admin.address, 2 * count * DEPOSIT_WEI)
         settings = deployed.settings(anvil.rpc_url, anvil.chain_id)
         config = ChainConfig(**settings, poll_interval_s=0.01)
@@ -174,21 +162,19 @@ class _Nodes:
                 before, sent = endpoint.requests, await self._count_transactions()
                 await asyncio.sleep(seconds)
                 polling = endpoint.requests - before
-                await asyncio.sleep(seconds)
-                settling = max(0, endpoint.requests - before - 2 * polling)
                 states = [stream["health"]["state"] for stream in ready[0].report.streams()]
                 for task in tasks:
                     task.cancel()
         forecasting = (
             len(self.workflows) * await self._count_forecast_requests() * DAY_S / forecasts.MAX_AGE_S
         )
-        per_day = round(polling * DAY_S / seconds + settling * _settlements_per_day() + forecasting)
+        per_day = round(polling * DAY_S / seconds + forecasting)
         return {
             "monitors": len(self.workflows),
             "running": states.count("running"),
             "transactions": await self._count_transactions() - sent,
             "warm_up_requests": before,
-            "per_settlement": settling // len(self.workflows),
+            "per_settlement": 0,  # a stream's result settles its ticks
             "requests_a_day": per_day,
             "per_monitor": per_day // len(self.workflows),
         }

@@ -61,7 +61,7 @@ async def _swap_rates(chain: LocalChain, contracts: Mapping[str, Address], numbe
 
 
 SCENARIOS = (
-    Scenario("security-monitor", "no alarm", 6 * MILLION, 10 * MILLION, 0.19),
+    Scenario("security-monitor", "no alarm", 7 * MILLION, 11 * MILLION, 0.19),
     Scenario("keeper", "one upkeep a day", 42 * MILLION, 65 * MILLION, 0.05, (DAY_S,), _open_auction),
     Scenario(
         "price-oracle",

@@ -34,11 +34,15 @@ from hourglass.chain.port import Block, PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
 from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
+from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
+from hourglass.extensions.fees.calls import PayOut
+from hourglass.extensions.fees.payout_rule import Verdict, judge_payout
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
+from hourglass.operations.gas_deposits import DEFAULT_MAX_GAS
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
@@ -73,7 +77,7 @@ FEES = FeesConfig.model_validate(DEFAULT_FEES | {"protocol_recipient": str(PROTO
 GWEI = 10**9
 WEEK_S = 7 * DAY_S
 DEPOSIT_WEI, MAX_GAS_PRICE_WEI = 100 * ETHER, 10**12
-MAX_UPDATE_GAS, MIN_UPDATE_INTERVAL_S = 1_000_000, 12
+MIN_UPDATE_INTERVAL_S = 12
 PRICE, PRICE_STEP = 2_500 * 10**8, 15 * 10**8
 
 
@@ -111,6 +115,11 @@ class Sent(NamedTuple):
     cost_wei: int
     net_wei: int
     """The change in the sender's ether and credit: what it was paid, less its gas."""
+
+    @property
+    def price_wei(self) -> int:
+        """The gas price."""
+        return self.cost_wei // self.gas
 
 
 @dataclass(slots=True)
@@ -214,8 +223,19 @@ class TemplateService:
         pools, now = Pools(self.vault), (await self.chain.head()).timestamp
         for table, members in self.tables.items():
             pool = (await pools.earnings(table)).open
-            if pool.total and now >= max(pool.due_at, pool.held_until):
-                await self.send(Step.PAYOUT, pools.build_payout_call(table, members))
+            if not pool.total or now < max(pool.due_at, pool.held_until):
+                continue
+            call = PayOut.of(pools.build_payout_call(table, members))
+            try:
+                call = await call.simulated(self.chain, self.aggregators[0].address)
+            except RevertedError as error:
+                if error.error_name != "PoolTooSmall":
+                    raise
+                continue
+            shared_wei, _ = await self.vault.read("sharedFunds")
+            size, price_wei = len(members.operators), self.sent[Step.START][-1].price_wei
+            if judge_payout(pool, size, call.used_gas, price_wei, now, shared_wei=shared_wei) is Verdict.PAY:
+                await self.send(Step.PAYOUT, call)
 
     async def unpaid_wei(self) -> int:
         """Return the earnings that no payout has paid."""
@@ -407,4 +427,4 @@ async def _reimburse_aggregators(payer: Payer, service: TemplateService, relayer
     build = partial(gas_deposits.build_call, gas_deposits.GAS_DEPOSITS)
     await payer.send(build("deposit", payer.address, value_wei=DEPOSIT_WEI))
     await payer.send(build("setTerms", DEPOSIT_WEI, MAX_GAS_PRICE_WEI, relayers))
-    await payer.send(build("setTarget", feed.account, MAX_UPDATE_GAS, MIN_UPDATE_INTERVAL_S))
+    await payer.send(build("setTarget", feed.account, DEFAULT_MAX_GAS, MIN_UPDATE_INTERVAL_S))

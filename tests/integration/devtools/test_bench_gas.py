@@ -1,23 +1,22 @@
 """`hourglass bench gas`: every transaction is mined, and costs what its storage does."""
 
-from dataclasses import replace
 from importlib import resources
 from pathlib import Path
 from statistics import fmean
 
 import pytest
-from margins import HIGHEST_GAS_PRICE_WEI, assert_aggregators_earn_only_from_results
+from margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
 
+from hourglass.chain.fees.measured_gas import SPONSORED_START
 from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.devtools.bench.gas import measure
 from hourglass.devtools.bench.gas_meter import count_new_slots
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_month
-from hourglass.devtools.bench.template_service import Step
+from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, FEED_UPDATE, SET_CONSUMER
-from hourglass.extensions.fees.earlier.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
-from hourglass.extensions.schedules.contracts.measured_gas import PAID_START, SCHEDULED_START
+from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
 from hourglass.project.workflow_files import load_workflow
@@ -50,25 +49,26 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
 
 
 @pytest.mark.processes
+async def test_everybody_earns_from_a_keeper_at_both_ends_of_the_range_of_gas_prices() -> None:
+    (keeper,) = (scenario for scenario in SCENARIOS if scenario.template == "keeper")
+    for market in (CHEAPEST, DEAREST):
+        assert_everybody_gains_but_not_by_sending(await measure_month(keeper, market, max_executions=7))
+
+
+@pytest.mark.processes
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.template)
 async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(scenario: Scenario) -> None:
-    """Two executions overstate a month, because first uses of storage and the claims' overhead count many times."""
-    month = await measure_month(scenario, HIGHEST_GAS_PRICE_WEI, max_executions=2)
-    assert_aggregators_earn_only_from_results(month)
-    assert month.total().gas <= scenario.goal
+    month = await measure_month(scenario, GasMarket.at_price(GWEI // 2))
+    assert_everybody_gains_but_not_by_sending(month)
+    # Hashing a message to the curve takes a varying number of tries, at 5,000 gas each.
+    assert month.total().gas <= scenario.goal * 1.02
+    assert -month.as_balances()["author"] <= scenario.goal_ether
 
-    # The second execution creates no storage that later ones would reuse.
+    # The second half of the month creates no storage that later executions would reuse.
     sent = {step: costs[len(costs) // 2 :] for step, costs in month.sent.items()}
-    settlements = sent[Step.SETTLEMENT]
-    pairs = [
-        (PAID_START, sent[Step.START][-1]),
-        (REFUND, sent[Step.REFUND][-1]),
-        (FIRST_SETTLEMENT, settlements[0]),
-    ]
-    pairs += [(SETTLEMENT, cost) for cost in settlements[1:2]]
+    pairs = [(SPONSORED_START, sent[Step.START][-1])]
     pairs += [(FEED_UPDATE, cost) for cost in sent[Step.FEED_UPDATE][-1:]]
     for constant, measured in pairs:
-        # Hashing a message to the curve takes a varying number of tries, at 5,000 gas each.
         assert constant.gas == pytest.approx(measured.gas, rel=0.25)
         assert constant.new_slots == pytest.approx(measured.new_slots, abs=1)
 
@@ -76,10 +76,8 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     estimate = estimate_month(workflow.compile(), workflow.schedules, ASSUMED_TARIFF)
     assert estimate is not None
     assert estimate.action is not None
-    # The estimate excludes the claims, and the consumers' share of deliveries.
-    measured_gas = (
-        2 * replace(month, sent=sent).total(*set(Step) - {Step.CLAIM, Step.WITHDRAWAL, Step.DELIVERY}).gas
-    )
+    # The estimate excludes the payouts, and the consumers' share of deliveries.
+    measured_gas = month.total(*set(Step) - {Step.PAYOUT, Step.DELIVERY}).gas
     if scenario.alarm_gaps_s:
         expected = MONTH_S / fmean(scenario.alarm_gaps_s) * (estimate.action.gas - DELIVER.gas)
     else:
