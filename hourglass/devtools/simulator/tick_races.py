@@ -46,7 +46,8 @@ def check_tick_races(world: SimulatedNetwork, races: list[ExecutionId]) -> None:
         world.checker.ticks.check_execution(execution_id)
     # An alert needs several conflicts, minutes apart. No aggregator restarts in a race, so even one is a violation.
     honest = set(world.ledger.latest_block.state.aggregators) - world.checker.byzantine_aggregators
-    for agent, aggregator in product(world.agents, sorted(honest)):
+    agents = [agent for agent in world.agents if agent.inner is not None]  # An absent operator has no node.
+    for agent, aggregator in product(agents, sorted(honest)):
         if any(conflict.slot.execution_id in races for conflict in agent.inner.conflicts.against(aggregator)):
             world.checker.report_violation(
                 f"{agent.name} holds conflicting proposals against honest aggregator {aggregator}."

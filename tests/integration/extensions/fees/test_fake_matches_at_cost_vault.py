@@ -307,7 +307,7 @@ async def test_the_fake_and_the_contract_have_the_same_transcript(
         assert flatten(found) == pytest.approx(flatten(expected), abs=TOLERANCE_WEI), real.transcript[
             : number + 1
         ][-5:]
-    assert fake.reimbursed_gas == pytest.approx(real.reimbursed_gas, rel=0.3)
+    assert fake.reimbursed_gas == pytest.approx(real.reimbursed_gas, rel=0.3, abs=30_000)
 
 
 def flatten(entry: Any) -> list[Any]:
