@@ -12,6 +12,8 @@ HOUR_S, DAY_S = 3_600, 86_400
 PAYOUT_WAIT_S, CORRECTION_WAIT_S = 7 * DAY_S, 3 * DAY_S
 REACTION_S = 120
 """The time limit for the aggregators to send what is due."""
+COUNTING_S = 130
+"""The time in which an aggregator counts and stores the attendance of a result. A skip must not cut it short."""
 RESTART_PROBABILITY = 0.5
 
 
@@ -20,6 +22,8 @@ async def run_payouts(world: SimulatedNetwork) -> None:
     vault, random = world.checker.vault, seeded_random(world.seed, "payouts")
     for agent in world.agents:
         await agent.stop()
+    if vault.absentees:
+        await asyncio.sleep(COUNTING_S)
     for aggregator in world.aggregators:
         if random.random() < RESTART_PROBABILITY:
             aggregator.kill(0)
