@@ -92,8 +92,10 @@ beyond the quota are dropped and later requested again.
 RESPONSE_OVERHEAD_BYTES = 512
 """Estimated size of a response in bytes, excluding its value. The estimate covers the slot, hashes and signature."""
 
-NEAR_DEADLINE_S = 60
-"""Seconds before a deadline from which a result offers the market's tip. Replacing a stuck one takes about as long."""
+NEAR_DEADLINE_S = 36
+"""Seconds before a deadline from which a result offers the market's tip. Every stream that runs to its end has its
+result a minute before the deadline, and that routine result must not pay an unreimbursed tip.
+"""
 
 ALREADY_CLOSED_REASONS = FINAL_REASONS | {Reason.PHASE_NOT_OPEN}
 """Revert reasons which mean that the contract has already closed the attempt."""

@@ -7,12 +7,14 @@ from statistics import fmean
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from hourglass.chain.fees.pools import PAYOUT_DAYS, PUBLIC_DAYS
 from hourglass.chain.transactions.measured_gas import GasCost
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, read_storage_prices
 from hourglass.devtools.bench.gas_meter import ETHER
 from hourglass.devtools.bench.template_service import (
     GWEI,
     PROTOCOL_RECIPIENT,
+    WEEK_S,
     GasMarket,
     Sent,
     Step,
@@ -179,8 +181,9 @@ async def measure_month(scenario: Scenario, market: GasMarket, max_executions: i
             played = round(min(executions, max_executions or executions))
             for number in range(played):
                 await _play_execution(service, scenario, number)
-            await service.advance_to((await service.chain.head()).timestamp + MONTH_S)
-            await service.pay_out()
+            for _ in range(PUBLIC_DAYS // PAYOUT_DAYS):  # small pools wait for four weeks
+                await service.advance_to((await service.chain.head()).timestamp + WEEK_S)
+                await service.pay_out()
             prices = await read_storage_prices(service.chain.rpc)
             after = await _read_balances(service)
     scale = executions / played

@@ -315,7 +315,9 @@ class Execution:
         view = await self.service.chain.phase(self.id, phase)
         assert view is not None
         certificate = self._certify(phase, view, result)
-        await self.service.send(step, SubmitPhaseResult(self.id, phase, ROUND_0, result, certificate))
+        await self.service.send(
+            step, SubmitPhaseResult(self.id, phase, ROUND_0, result, certificate, is_paid_at_cost=True)
+        )
 
     def _tick_value(self, tick: Tick, value: bytes) -> StreamValue:
         format = self.ticks.format

@@ -187,7 +187,8 @@ def test_only_an_unset_deliver_unpaid_depends_on_the_vault(
 
 
 @pytest.mark.parametrize(
-    ("timeout_s", "left_s", "is_near"), [(600, 61, False), (600, 60, True), (40, 35, False), (40, 15, True)]
+    ("timeout_s", "left_s", "is_near"),
+    [(600, 55, False), (600, 37, False), (600, 36, True), (40, 35, False), (40, 15, True)],
 )
 def test_a_short_timeout_alone_does_not_make_a_deadline_near(
     timeout_s: int, left_s: int, is_near: bool
