@@ -1,4 +1,4 @@
-"""Simulated aggregators settle, refund and renew streams in the earlier vault, and the oracle detects wrong payments."""
+"""Simulated aggregators settle, refund and renew streams in the earlier vault, and the oracle finds wrong payments."""
 
 import asyncio
 import json
