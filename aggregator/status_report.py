@@ -16,6 +16,7 @@ from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
 from aggregator.attempt.timings import Step
 from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
+from aggregator.gas_cover import GasCover
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import (
     EVIDENCE,
@@ -61,6 +62,7 @@ class NodeParts(Protocol):
     tasks: PhaseWork | None
     answers: ResponseRouter
     accusations: EvidenceStore
+    cover: GasCover | None
     extensions: Sequence[Extension]
     main_tasks: tuple[asyncio.Task[None], ...]
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from aggregator.attempt.session import PhaseSession
 from aggregator.session_driver import SessionDependencies
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
+from hourglass.certificate.operator_table import Member
 from hourglass.chain.fees.pools import DAY_S, Pool, PoolTable
 from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.vault_reader import VaultEvent
@@ -177,7 +178,7 @@ class Attendance:
         present = await find_phase_participants(self.edges, seen.session)
         if present is None:
             return None
-        operators = seen.session.terms.table.operators
+        operators: Sequence[Member] = seen.session.terms.table.operators
         return {index for index, operator in enumerate(operators) if operator.address not in present}
 
 

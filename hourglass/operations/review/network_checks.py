@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
-from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, StoreHashesOnly
+from hourglass.chain.calls import Call, ExecuteWorkflow, FeeQuote, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
 from hourglass.chain.fees.terms import Terms
@@ -14,7 +14,6 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import NO_WORKFLOW
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
-from hourglass.chain.transactions.pricing import FeeQuote
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices_or_default
 from hourglass.errors import ChainError, RevertedError

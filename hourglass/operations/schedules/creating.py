@@ -84,8 +84,11 @@ class WorkflowStartRules:
 
     def distinct(self) -> "WorkflowStartRules":
         """Return the rules without repetitions."""
-        times, events, results = map(dict.fromkeys, (self.times, self.events, self.results))
-        return WorkflowStartRules(tuple(times), tuple(events), tuple(results))
+        return WorkflowStartRules(
+            tuple(dict.fromkeys(self.times)),
+            tuple(dict.fromkeys(self.events)),
+            tuple(dict.fromkeys(self.results)),
+        )
 
 
 @dataclass(frozen=True, slots=True)

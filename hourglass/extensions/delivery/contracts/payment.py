@@ -59,21 +59,21 @@ class DeliveryPayments:
             return call
         if vault is None or (workflow := await self._find_workflow(arguments)) is None:
             raise ChainError(Reason.DELIVERY_UNPAID, "The state machine has no fee vault.")
-        allowance, quote, prices, gas = await asyncio.gather(
+        allowance, quote, cap_wei, gas = await asyncio.gather(
             vault.allowance(workflow.creator, call.to),
             self.chain.fees(),
-            vault.fee_schedule() if at_cost is None else at_cost.terms(),
+            _read_gas_cap_wei(vault, at_cost),
             self.chain.estimate_gas(call, sender, after_pool),
         )
         quote, available = cap_tip_to_refund(quote), 0 if allowance is None else allowance.available
         price = quote.base_fee_wei + quote.priority_fee_wei
-        if price <= prices.max_gas_price_wei and price * gas <= available:
+        if price <= cap_wei and price * gas <= available:
             return replace(call, is_paid_at_cost=at_cost is not None)
-        if not only_paid and not prices.max_gas_price_wei:
+        if not only_paid and not cap_wei:
             return call  # The vault has no terms, so nobody could pay.
         detail = (
             f"The delivery costs {ETHER.format_amount(price * gas)}, but {workflow.creator} currently reimburses up to "
-            f"{ETHER.format_amount(available)}, at a gas price of at most {format_gwei(prices.max_gas_price_wei)}."
+            f"{ETHER.format_amount(available)}, at a gas price of at most {format_gwei(cap_wei)}."
         )
         if not only_paid and await self._is_in_grace(vault.address, workflow.workflow_id):
             return replace(call, subsidy=detail)
@@ -114,3 +114,9 @@ class DeliveryPayments:
             if block is None or block.timestamp < earliest:
                 break
         return None
+
+
+async def _read_gas_cap_wei(vault: FeeVault, at_cost: AtCostVault | None) -> int:
+    if at_cost is None:
+        return (await vault.fee_schedule()).max_gas_price_wei
+    return (await at_cost.terms()).max_gas_price_wei
