@@ -32,7 +32,7 @@ from hourglass.cli.fees.vaults import (
 from hourglass.extensions.fees.earlier.stream_bills import StreamBill
 from hourglass.operations.pay.bills import ExecutionBill
 from hourglass.operations.pay.claims import refund_stream
-from hourglass.operations.pay.credit import find_reachable_vaults, withdraw_credit
+from hourglass.operations.pay.credit import find_balance_in_use, find_reachable_vaults, withdraw_credit
 from hourglass.operations.pay.schedule_refunds import collect_schedule_refund, find_schedule_refunds
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ExecutionId
@@ -117,8 +117,9 @@ async def withdraw(
 ) -> None:
     """Withdraw all of the account's credit from the fee vault, and from every vault that it replaced.
 
-    That includes the balance from which the account's schedules are paid. To keep it, name a replaced vault with
-    --vault. Refunds that the account's schedules have in a replaced vault go back into their deposits.
+    That includes the balance that pays for the account's schedules and deliveries. If a vault was replaced and the
+    account has an active schedule, that balance stays, unless --vault names its vault. Refunds that the account's
+    schedules have in a replaced vault go back into their deposits.
 
     Exits with 1 if there was nothing to withdraw.
     """
@@ -134,6 +135,13 @@ async def withdraw(
         current = await FeeVault.find(payer.chain)
         replaced = [found for found in vaults if current is None or found.address != current.address]
         refunds = await find_schedule_refunds(payer.chain, payer.network.chain, replaced, payer.address)
+        # Whoever collects from a replaced vault does not expect a service to stop.
+        if vault is None and replaced and (kept := await find_balance_in_use(payer)) is not None:
+            vaults = replaced
+            print_note(
+                "The balance in the current vault stays, because the account has an active schedule. To withdraw it "
+                f"too, run `hourglass fees withdraw --vault {kept.address}`."
+            )
     rows = []
     for found in vaults:
         amounts = await withdraw_credit(payer, found, selected_tokens or await found.tokens(), receiver)

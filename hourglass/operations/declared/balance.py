@@ -9,7 +9,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.operations.declared.plan import Plan, Step
-from hourglass.operations.pay.credit import find_vaults
+from hourglass.operations.pay.credit import find_reachable_vaults
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import Budget
 from hourglass.operations.review.funding_review import FundingReview
@@ -148,7 +148,7 @@ class BalancePlanner:
         await sponsor(self.payer, self.vault, [each for _, find in self._spenders if (each := find())])
 
     async def _note_earlier_credits(self) -> None:
-        for vault in await find_vaults(self.payer.chain):
+        for vault in await find_reachable_vaults(self.payer):
             if vault.address != self.vault.address and (wei := await vault.credit(None, self.payer.address)):
                 self.plan.notes.append(
                     f"The replaced fee vault still holds {ETHER.format_amount(wei)} of {self.payer.address}. To get "

@@ -7,6 +7,7 @@ from pathlib import Path
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import GasDeposits
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
@@ -131,6 +132,15 @@ async def top_up_project(payer: Payer, folder: Path, wei: int, per_day: int | No
     budget_shares, done = sum(share for *_, share in accounts), []
     for (account, _, share), part in zip(accounts, parts, strict=True):
         limit = None if per_day is None or not share else per_day * share // budget_shares
+        if isinstance(account, _Balance) and per_day is not None and limit is not None:
+            # `fees show` prints only the balance's share, so a larger number can be meant as a raise.
+            current = (await account.vault.account(payer.address)).budget
+            if limit < current <= per_day:
+                payer.progress.note(
+                    f"! This lowers the balance's daily budget from {ETHER.format_amount(current)} to "
+                    f"{ETHER.format_amount(limit)}, because --per-day is split among the project's accounts. To set "
+                    f"only the balance's budget, add `--vault {account.vault.address}`."
+                )
         await account.top_up(payer, part, limit)
         done.append(TopUp(account.label, part, limit))
     return done

@@ -8,6 +8,7 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address
 
@@ -33,16 +34,29 @@ async def find_vaults(chain: EvmChain) -> list[FeeVault]:
 
 
 async def find_reachable_vaults(payer: Payer) -> list[FeeVault]:
-    """Return `find_vaults`, or only the current vault if the search fails, so that it never blocks a withdrawal."""
+    """Return `find_vaults`, or at most the current vault if the search fails, so that it never blocks a withdrawal."""
     try:
         return await find_vaults(payer.chain)
     except ChainError as error:
-        if (current := await FeeVault.find(payer.chain)) is None:
-            raise
+        current = await FeeVault.find(payer.chain)
         payer.progress.note(
             f"! Replaced vaults may hold more credit, but the search for them failed. {error}"
         )
-        return [await AtCostVault.at(payer.chain, current.address) or current]
+        return [] if current is None else [await AtCostVault.at(payer.chain, current.address) or current]
+
+
+async def find_balance_in_use(payer: Payer) -> AtCostVault | None:
+    """Return the current vault if the payer has a balance there, and an active schedule. Raises ChainError.
+
+    A schedule with its own deposit counts too, because the balance pays for its deliveries.
+    """
+    vault = await AtCostVault.current(payer.chain)
+    if vault is None or not await vault.credit(None, payer.address):
+        return None
+    if (schedules := await open_schedules(payer.chain, payer.network.chain)) is None:
+        return None
+    overviews = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+    return vault if any(each.is_active and each.owner == payer.address for each in overviews) else None
 
 
 async def read_credits(vaults: Iterable[FeeVault], *accounts: Address) -> list[Credit]:

@@ -10,7 +10,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
-from hourglass.operations.pay.credit import find_vaults, read_credits
+from hourglass.operations.pay.credit import find_reachable_vaults, read_credits
 from hourglass.operations.pay.schedule_refunds import collect_schedule_refund
 from hourglass.operations.payer import Payer
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
@@ -76,9 +76,8 @@ class ScheduleAccount(Payer):
 async def return_deposit(payer: Payer, account: Address) -> None:
     """Withdraw the ether of a schedule or renewal account, with its refunds in replaced vaults. Raises ChainError."""
     current = await FeeVault.find(payer.chain)
-    replaced = [
-        each for each in await find_vaults(payer.chain) if not current or each.address != current.address
-    ]
+    vaults = await find_reachable_vaults(payer)
+    replaced = [each for each in vaults if not current or each.address != current.address]
     for credit in await read_credits(replaced, account):
         if credit.token is None:
             await collect_schedule_refund(payer, credit)
