@@ -11,7 +11,10 @@ from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import format_gwei
+from hourglass.extensions.delivery.contracts.payment import GRACE_DAYS
 from hourglass.extensions.fees.earlier.meter import StreamMeter
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 DEFAULTS = FeesConfig.model_validate(DEFAULT_FEES)
@@ -65,6 +68,12 @@ async def describe_swap(site: Site, fees: FeesConfig, replaced: Address) -> Asyn
             "Aggregators of release 0.7.0 and earlier keep submitting results, but send no payouts, recounts or "
             "refunds to the new vault. Update them before the switch."
         )
+        yield (
+            f"Aggregators stop making deliveries that the author's balance does not pay for: {GRACE_DAYS} days after "
+            "the switch, or with the author's next release. Tell the authors before the switch."
+        )
+        if not await _can_sponsor_schedules(site):
+            yield EARLIER_SCHEDULES_NOTE.removeprefix("! ")
         async for text in _compare_prices(FeeVault(site.chain, replaced), fees.terms(site.owner)):
             yield text
     elif was_at_cost and not fees.at_cost:
@@ -72,6 +81,11 @@ async def describe_swap(site: Site, fees: FeesConfig, replaced: Address) -> Asyn
             "The earlier vault has no budgets. Schedules that an author's balance pays for stop at the switch, unless "
             "each has its own deposit: `hourglass schedule deposit`."
         )
+
+
+async def _can_sponsor_schedules(site: Site) -> bool:
+    address = site.addresses["schedules"]
+    return not await site.chain.has_code(address) or await can_sponsor_new(EvmSchedules(site.chain, address))
 
 
 async def _compare_prices(earlier: FeeVault, terms: Terms) -> AsyncIterator[str]:

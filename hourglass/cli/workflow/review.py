@@ -23,6 +23,7 @@ from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.releases.local_source import definition_on_network
@@ -39,7 +40,9 @@ from hourglass.operations.review.monthly_costs import (
 )
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.operations.review.offline import offline_findings
+from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
+from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
@@ -140,6 +143,8 @@ def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tarif
     services, online = [Service.of(workflow, review.definition)], review.network_review
     if online is None:
         funding = review_funding(spec, forecast(services, tariff, ASSUMED_BASE_FEE_WEI), 0, None)
+    elif not online.can_sponsor_schedules and WorkflowStartRules.from_workflow(workflow):
+        print_note(EARLIER_SCHEDULES_NOTE)
     elif review.network is not None and (fees := online.gas_fees) is not None:
         found = forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei)
         funding = review_funding(spec, found, review.network.chain.chain_id, online.account)
@@ -173,6 +178,9 @@ async def _review_on_network(
             gap := await explain_missing_cover(chain, network, creator, definition, TerminalProgress())
         ):
             others += (Finding(Severity.WARNING, "no_renewal", gap),)
+        if network_review.gas_fees is not None and network.chain.schedules is not None:
+            schedules = EvmSchedules(chain, parse_address_argument(network.chain.schedules))
+            network_review = replace(network_review, can_sponsor_schedules=await can_sponsor_new(schedules))
         return replace(network_review, findings=(*network_review.findings, *others))
 
 

@@ -32,6 +32,7 @@ from hourglass.operations.declared.split import (
     split_funding,
 )
 from hourglass.operations.feeds.site import Site, open_site
+from hourglass.operations.pay.delivery_gas import explain_unpaid_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.funding_settings import Budget, FundingConfig
@@ -40,6 +41,7 @@ from hourglass.operations.review.forecast import Service
 from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
+from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
@@ -134,6 +136,9 @@ class Declarations:
         for definition in self.definitions:
             plan.notes += await check_meanings(payer, self.folder, definition, feeds)
         plan.notes += describe_unreadable_chains(payer, feeds)
+        deliveries = find_deliveries(payer, self.definitions, feeds)
+        if project.funding.deposit is None and deliveries is not None:
+            plan.notes += filter(None, [await explain_unpaid_deliveries(payer, deliveries)])
         async with AsyncExitStack() as stack:
             sites: dict[int, Site] = {payer.chain.chain_id: Site(payer, payer)}
             for chain_id in self._destinations(project, feeds):
@@ -247,6 +252,8 @@ class Declarations:
         needs = Needs()
         if funding.deposit is not None:
             needs = await read_needs(payer, self.workflows, self.definitions, feeds)
+        if needs.has_budgets and not needs.can_sponsor_schedules:
+            plan.notes.append(EARLIER_SCHEDULES_NOTE)
         split = split_funding(funding, needs, payer.chain.chain_id)
         deliveries, review = find_deliveries(payer, self.definitions, feeds), None
         if (vault := await AtCostVault.current(payer.chain)) is not None and split.balance is not None:

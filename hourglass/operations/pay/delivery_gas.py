@@ -29,3 +29,18 @@ async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> in
         "deliver only while it does: see `hourglass fees deposit`."
     )
     return receipt.gas_used
+
+
+async def explain_unpaid_deliveries(payer: Payer, deliveries: Address) -> str:
+    """Return a warning if the creator's balance would pay for no delivery, or "". Raises ChainError."""
+    if (vault := await AtCostVault.current(payer.chain)) is None:
+        return ""
+    account, allowance = await vault.account(payer.address), await vault.allowance(payer.address, deliveries)
+    has_limit = account.budget or (allowance is not None and allowance.per_day)
+    if account.balance and has_limit:
+        return ""
+    return (
+        f"! Aggregators will not deliver this release's results, because {payer.address} has no "
+        f"{'daily budget' if account.balance else 'balance'} in the fee vault. A schedule's own deposit does not pay "
+        "for deliveries. Declare `funding.deposit`, or run `hourglass fees deposit ETHER --per-day ETHER`."
+    )

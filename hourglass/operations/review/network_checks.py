@@ -80,6 +80,8 @@ class RegistrationReview:
     """The chain's gas fees, if the vault charges gas at cost."""
     account: PayerAccount | None = None
     """The creator's balance and budget in such a vault."""
+    can_sponsor_schedules: bool = True
+    """False if the network's schedules cannot spend that balance."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,11 @@ FACTORIES = "Schedules", "Renewals"
 """The contracts whose creation code contains the implementations."""
 IMPLEMENTATION_BYTES = slice(10, 30)
 """The position of the implementation's address in a clone's code (ERC-1167)."""
+EARLIER_SCHEDULES_NOTE = (
+    "! No balance can pay for schedules, because the network's `Schedules` is of release 0.7.0 or earlier. Each "
+    "schedule needs its own deposit, and a start's whole deposit for gas counts against its daily limit: see `starts "
+    "per day` in `hourglass schedule show`. To change that, the AVS's owner moves the schedules to a new contract."
+)
 
 
 def is_meant_for_sponsorship(limits: SpendingLimits | None) -> bool:

@@ -47,6 +47,8 @@ async def test_a_safe_moves_to_the_at_cost_vault_through_the_timelock_and_back(l
     plan = await launch.plan()
     assert [change.split()[0] for change in changes(plan)] == ["deploy"] * 4 + ["set", "charge"]
     assert f"finish in the vault {earlier}" in notes(plan)
+    assert "14 days after the switch" in notes(plan)
+    assert "No balance can pay" not in notes(plan)
     assert "Consider lower prices" not in notes(plan)
     assert "must send" not in notes(plan), "the default quote is below the earlier default fee"
     await safe.execute_file((await launch.apply())["batches"][0]["file"])

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from declared_projects import SOURCE, Author, Interrupted, open_author
@@ -14,12 +15,14 @@ from safe_commands import functions
 from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.processes
@@ -126,6 +129,7 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     assert (await author.gas(owner, 31_338))[:2] == ("0.5 ETH", "0.2 ETH")
     assert "keeps its daily budget of 1.5 ETH" in await said(author, *author.write())
     assert author.sent == []
+    assert "from 1.5 ETH to 1 ETH" in await said(author, "fees", "deposit", "0", "--per-day", "2")
 
     await author.user.ask(*author.write(2), "--yes", "--skip-policies")
     assert "startNow" in author.sent
@@ -212,7 +216,15 @@ async def test_the_numbers_fund_separate_accounts_until_the_avs_moves_to_the_new
     expected = PayerAccount(9 * ETHER // 10, 45 * ETHER // 100, 0, 0), [True, True]
     assert await standing(author, owner, schedule, deliveries) == expected
     assert await ether_of(author, schedule) == 0
+    collected = await said(author, "fees", "withdraw")
+    assert await standing(author, owner, schedule, deliveries) == expected
     await author.user.ask("schedule", "run-now", schedule)
+    async with connect(author) as payer:
+        earlier.chain, current = payer.chain, await AtCostVault.current(payer.chain)
+        assert await earlier.credit(None, owner) == 0
+    assert f"fees withdraw --vault {current.address}" in collected
+    await author.user.ask("fees", "withdraw", "--vault", str(current.address))
+    assert (await standing(author, owner))[0].balance == 0
 
 
 async def test_schedules_of_an_earlier_release_get_deposits_and_the_balance_pays_for_deliveries(
@@ -227,9 +239,31 @@ async def test_schedules_of_an_earlier_release_get_deposits_and_the_balance_pays
     expected = PayerAccount(ETHER // 10, ETHER // 5, 0, 0), [False, True]
     assert await standing(author, author.account.address, schedule, deliveries) == expected
     assert await ether_of(author, schedule) == 0.8 * ETHER
+    assert "No balance can pay for schedules" in await said(author, *author.write())
+    assert (await author.user.ask("workflow", "validate", "w.py:ticker"))["forecast"] is None
     await author.user.ask("schedule", "run-now", schedule)
     with pytest.raises(ConfigError, match="earlier release"):
         await author.user.ask("schedule", "create", "ticker", "--every", "1h")
+
+
+async def test_a_schedule_with_its_own_deposit_is_warned_of_unpaid_deliveries_and_deleted_without_a_search(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await install_vault(author)
+    declare_keeper(author)
+    author.project["funding"], warning = {"schedules": {"deposit": "1 ether"}}, "will not deliver"
+    shown = await said(author, *author.write(), "--yes")
+    assert shown.index(warning) < shown.index("now pays for the gas"), "it precedes the registration"
+    await author.user.ask("fees", "deposit", "1")
+    assert "has no daily budget" in await said(author, *author.write())
+    await author.user.ask("fees", "deposit", "0", "--per-day", "1")
+    assert warning not in await said(author, *author.write())
+
+    (row,) = await author.user.ask("schedule", "list")
+    refusal = ChainError(Reason.ENDPOINT_REFUSED, "The block range is too large.")
+    monkeypatch.setattr(FeeVault, "find_installed", AsyncMock(side_effect=refusal))
+    await said(author, "schedule", "delete", row["schedule"])
+    assert await ether_of(author, row["schedule"]) == 0
 
 
 async def test_without_a_vault_the_option_deposit_takes_the_schedule_out_of_the_split(author: Author) -> None:
