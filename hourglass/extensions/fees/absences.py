@@ -1,7 +1,8 @@
 """Sums up which part of a pool's fees each operator has missed. Does no I/O.
 
 A node sees the signers of every tick while it runs, but only of those phases that it leads. For all other work, the
-chain shows who was in the result's certificate. That proves presence, but never absence.
+chain shows who was in the result's certificate. That proves presence, but never absence, because a certificate's
+sender chooses whom it leaves out.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -25,20 +26,35 @@ class Evidence:
     """The work at which the node saw the operator, without the chain showing that."""
     unseen: dict[int, int] = field(default_factory=dict)
     """The work that the node did not see, and whose certificate lacks the operator."""
+    all_seen: int = 0
+    """All work that the node saw."""
+    all_unseen: int = 0
 
     def surely_missed(self, index: int, least_sample: Fraction) -> int:
         """Return what the node saw, plus the unseen work if a large enough sample never found the operator."""
         missed, present, unseen = self._of(index)
         is_gone = missed > 0 and not present and missed >= least_sample * (missed + unseen)
-        return missed + unseen if is_gone else missed
+        return self.probably_missed(index, self) if is_gone else missed
 
-    def probably_missed(self, index: int) -> int:
-        """Return what the node saw, assuming that unseen work was alike. Without a sample, all of it counts."""
+    def probably_missed(self, index: int, fallback: "Evidence") -> int:
+        """Return what the node saw, assuming that unseen work was alike.
+
+        `fallback` is the sample if the node saw none of this kind of work. Without any sample, all unseen work counts.
+        """
         missed, present, unseen = self._of(index)
-        return missed + (unseen * missed // (missed + present) if missed + present else unseen)
+        if missed + present:
+            unseen = unseen * missed // (missed + present)
+        if (sample := self if self.all_seen else fallback).all_seen:
+            unseen = min(unseen, self.all_unseen * sample.missed.get(index, 0) // sample.all_seen)
+        return missed + unseen
+
+    def add_work(self, seen: int, unseen: int) -> None:
+        """Add to the totals. The amounts are negative after a recount has lowered a charge."""
+        self.all_seen, self.all_unseen = max(self.all_seen + seen, 0), max(self.all_unseen + unseen, 0)
 
     def merge(self, other: "Evidence") -> None:
         """Add the amounts of `other`."""
+        self.add_work(other.all_seen, other.all_unseen)
         for own, added in (
             (self.missed, other.missed),
             (self.present, other.present),
@@ -63,8 +79,10 @@ class Tally:
         """Count an ordinary phase. `absent` is None if this node did not collect its signatures."""
         self.fees += fees
         if absent is None:
+            self.phases.add_work(0, fees)
             _add(self.phases.unseen, uncertified, fees)
             return
+        self.phases.add_work(fees, 0)
         _add(self.phases.missed, set(uncertified).intersection(absent), fees)
         _add(self.phases.present, set(uncertified).difference(absent), fees)
 
@@ -82,6 +100,7 @@ class Tally:
         """
         self.fees = max(self.fees + fees, 0)
         ticks = max(ticks, seen, 1)
+        self.ticks.add_work(fees * seen // ticks, fees * (ticks - seen) // ticks)
         for index in {*missed, *uncertified}:
             _add(self.ticks.missed, (index,), fees * missed.get(index, 0) // ticks)
             _add(self.ticks.present, (index,), fees * (seen - missed.get(index, 0)) // ticks)
@@ -124,9 +143,8 @@ class Tally:
         own, is_overstated = {}, False
         for absence in absences:
             index = absence.operator_index
-            own[index] = _to_bps(
-                self.phases.probably_missed(index) + self.ticks.probably_missed(index), self.fees
-            )
+            missed = self.phases.probably_missed(index, self.ticks)
+            own[index] = _to_bps(missed + self.ticks.probably_missed(index, self.phases), self.fees)
             is_overstated |= absence.missed_bps > own[index] + TOLERANCE_BPS
         return own if is_overstated else None
 

@@ -81,7 +81,7 @@ class CorrectionWork(VaultWork[OpenReport]):
         if own is None or report.reporter == self.turns.me:
             # Check again, because a reorg can undo a correction.
             self.wait_until(item, min(report.until, self.chain_time + DAY_S))
-        elif self.is_my_turn(item, report.pool, tuple(absences)):
+        elif self.is_my_turn(item, report.pool, "correct"):
             call = CorrectAbsences.of(vault.pools.build_correct_call(report, own))
             await self.send(await call.simulated(self.chain, self.turns.me))
             item.progress.mark_done(self.now)

@@ -211,7 +211,7 @@ class RecountWork(VaultWork[CountedStream]):
         try:
             if not record.is_understated(charge) and not await self._is_worth_its_gas(call, abs(change)):
                 return True
-            if not self.is_my_turn(item, item.id.execution, charge.ticks):
+            if not self.is_my_turn(item, item.id.execution, charge.is_recounted):
                 return False
             await self.send(call)
         except RevertedError as error:

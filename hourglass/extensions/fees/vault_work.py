@@ -86,7 +86,10 @@ class VaultWork(Work[Item]):
         self.wait_until(item, (self.chain_time // interval_s + 1) * interval_s)
 
     def is_my_turn(self, item: Item, seed: bytes, step: Hashable, goes_last: bool = False) -> bool:
-        """Return True if this node may send `step` now. Otherwise, schedule a visit that reads the chain again."""
+        """Return True if this node may send `step` now. Otherwise, schedule a visit that reads the chain again.
+
+        The turns begin anew when `step` changes, so another aggregator must not be able to change it at will.
+        """
         listed = self.turns.allowlist
         if self.turns.me not in listed:
             item.progress.next_try = self.now + (RECHECK_S if listed else self.turns.leader_turn_s)

@@ -6,11 +6,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 from vault_jobs import (
     ACCOUNTS,
+    EVERYBODY,
     INTERVAL_S,
     STREAM,
     TASK,
@@ -29,8 +30,8 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import Operator
-from hourglass.chain.calls import CheckPhaseTimeout, SubmitPhaseResult
-from hourglass.chain.fees.pools import DAY_S, HOUR_S, PAGE_SIZE, Pools, PoolTable
+from hourglass.chain.calls import CancelExecution, CheckPhaseTimeout, SubmitPhaseResult
+from hourglass.chain.fees.pools import DAY_S, HOUR_S, PAGE_SIZE, AbsenceReport, Pools, PoolTable
 from hourglass.chain.fees.recounts import Recounts
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultEvent
@@ -189,6 +190,26 @@ async def test_a_count_that_is_too_low_is_raised_whatever_the_gas() -> None:
         assert await scene.charged_ticks(stream) == 4
 
 
+@pytest.mark.parametrize("liar", [0, 1])
+@on_virtual_time
+async def test_small_raises_do_not_postpone_the_turn_of_an_honest_recount(liar: int) -> None:
+    async with network() as scene:
+        await scene.nodes[liar].stop()
+        stream = await scene.start(STREAM)
+        records, proofs = scene.nodes[1 - liar].jobs.recounts.recorder.records, []
+        for tick in range(1, 9):
+            await scene.tick(stream, {tick: tick})
+            proofs += records.streams[stream_of(stream)].proofs
+        await scene.world.send(CancelExecution(stream.slot.execution_id))
+        scene.wait_for_jobs = lambda _: asyncio.sleep(scene.pace.turn_s)
+        for proof in proofs[:-1]:
+            if not scene.sent:
+                call = Recounts(scene.vault).build_recount_call(stream_of(stream), [proof.signed])
+                await scene.world.send(call, ACCOUNTS[liar])
+                await scene.settle()
+        assert await scene.charged_ticks(stream) == 8
+
+
 @pytest.mark.parametrize("loses_records", [False, True])
 @on_virtual_time
 async def test_a_stream_that_ended_while_all_nodes_were_down_is_recounted_before_its_refund(
@@ -298,6 +319,50 @@ async def test_an_overstated_absence_is_corrected_and_a_true_one_stays() -> None
         await scene.nodes[1].start()
         await scene.advance(DAY_S)
         assert await relative_pay(scene) == pytest.approx([0, 0.4, 0.6, 0.8, 1])
+        assert scene.sent == ["CorrectAbsences"]
+
+
+@on_virtual_time
+async def test_an_aggregator_cannot_make_an_operator_absent_by_leaving_it_out_of_certificates() -> None:
+    async with network() as scene:
+        liar, honest = scene.nodes
+        await liar.stop()
+        await scene.run_task(liar)
+        with patch("vault_jobs.QUORUM", tuple(EVERYBODY)):
+            await scene.run_task(honest)
+        await honest.stop()
+        await scene.advance(WEEK_S)
+        (opened,) = await scene.events("PoolOpened")
+        table = PoolTable(*opened["table"])
+        members = await scene.world.chain.operator_table(MAIN_SET_ID, table.reference_timestamp)
+        await scene.world.send(
+            Pools(scene.vault).build_payout_call(table, members, 0, {0: 5_000}), ACCOUNTS[0]
+        )
+        await honest.start()
+        await scene.advance(DAY_S)
+        assert await relative_pay(scene) == IN_PROPORTION
+
+
+@pytest.mark.parametrize("liar", [0, 1])
+@on_virtual_time
+async def test_small_corrections_do_not_postpone_the_turn_of_an_honest_one(liar: int) -> None:
+    async with network() as scene:
+        await scene.nodes[liar].stop()
+        await scene.run_task(scene.nodes[1 - liar])
+        await scene.nodes[1 - liar].stop()
+        await scene.advance(WEEK_S)
+        (opened,) = await scene.events("PoolOpened")
+        pools, table = Pools(scene.vault), PoolTable(*opened["table"])
+        members = await scene.world.chain.operator_table(MAIN_SET_ID, table.reference_timestamp)
+        await scene.world.send(pools.build_payout_call(table, members, 0, {0: 10_000}), ACCOUNTS[liar])
+        (reported,) = await scene.events("AbsencesReported")
+        scene.wait_for_jobs = lambda _: asyncio.sleep(scene.pace.turn_s)
+        await scene.nodes[1 - liar].start()
+        for missed in range(9_999, 9_970, -1):
+            if not scene.sent:
+                call = pools.build_correct_call(AbsenceReport.decode(reported["report"]), {0: missed})
+                await scene.world.send(call, ACCOUNTS[liar])
+                await scene.settle()
         assert scene.sent == ["CorrectAbsences"]
 
 

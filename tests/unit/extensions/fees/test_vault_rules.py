@@ -98,11 +98,13 @@ def test_a_tick_that_is_certified_again_or_out_of_order_counts_once() -> None:
 # ── Absences ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def tally_of(missed: int = 0, late: int = 0, unseen: int = 0, certified: int = 0) -> Tally:
-    """Return a tally of phases, given how many of each kind operator 0 had."""
+def tally_of(
+    missed: int = 0, late: int = 0, unseen: int = 0, certified: int = 0, elsewhere: int = 0
+) -> Tally:
+    """Return a tally of phases, given how many of each kind operator 0 had. `elsewhere` is certified but unseen."""
     tally = Tally()
     kinds = (missed, {0}, {0}), (late, {0}, ()), (unseen, {0}, None), (certified, (), {0})
-    for times, uncertified, absent in kinds:
+    for times, uncertified, absent in *kinds, (elsewhere, (), None):
         for _ in range(times):
             tally.add_phase(FEE, uncertified, absent)
     return tally
@@ -116,10 +118,20 @@ def tally_of(missed: int = 0, late: int = 0, unseen: int = 0, certified: int = 0
         (tally_of(missed=5, unseen=5), 10_000, 10_000),
         (tally_of(missed=1, unseen=9), 10_000, 1_000),
         (tally_of(missed=1, late=4, unseen=5), 1_000, 1_000),
-        (tally_of(missed=1, unseen=1, certified=8), 2_000, 2_000),
+        (tally_of(missed=1, unseen=1, certified=4, elsewhere=4), 2_000, 2_000),
+        (tally_of(missed=1, unseen=10, certified=9), 1_000, 500),
         (tally_of(missed=1, certified=99), 0, 0),
     ],
-    ids=["always late", "no record", "gone", "small sample", "sometimes late", "outage", "tolerance"],
+    ids=[
+        "always late",
+        "no record",
+        "gone",
+        "small sample",
+        "sometimes late",
+        "outage",
+        "left out",
+        "tolerance",
+    ],
 )
 def test_unseen_phases_count_only_against_an_operator_that_a_fair_sample_never_found(
     tally: Tally, bn254: int, ecdsa: int
@@ -149,8 +161,10 @@ def test_a_recount_that_lowers_a_charge_lowers_the_weight_of_its_absences() -> N
     ("tally", "reported", "corrected"),
     [
         (tally_of(late=1, unseen=9), 10_000, {0: 0}),
-        (tally_of(unseen=2, certified=8), 10_000, {0: 2_000}),
-        (tally_of(unseen=2, certified=8), 2_100, None),
+        (tally_of(unseen=2, elsewhere=8), 10_000, {0: 2_000}),
+        (tally_of(unseen=2, elsewhere=8), 2_100, None),
+        (tally_of(unseen=5, certified=5), 5_000, {0: 0}),
+        (tally_of(missed=1, unseen=1, certified=4, elsewhere=4), 2_000, None),
         (tally_of(unseen=10), 10_000, None),
         (Tally(), 10_000, None),
     ],
@@ -159,6 +173,12 @@ def test_a_report_is_corrected_only_on_evidence_of_presence(
     tally: Tally, reported: int, corrected: object
 ) -> None:
     assert tally.correction([Absence(0, ZERO_ADDRESS, FEE, reported)]) == corrected
+
+
+def test_ticks_are_the_sample_of_a_node_that_led_no_phase() -> None:
+    tally = tally_of(unseen=1)
+    tally.add_ticks(FEE, (), 10, 10, {})
+    assert tally.correction([Absence(0, ZERO_ADDRESS, FEE, 5_000)]) == {0: 0}
 
 
 # ── Payouts ───────────────────────────────────────────────────────────────────────────────────────────────
