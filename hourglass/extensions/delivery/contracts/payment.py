@@ -14,7 +14,7 @@ from hourglass.chain.transactions.pricing import cap_tip_to_refund
 from hourglass.common.amounts import format_gwei
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
+from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments, DeliveryCover
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, WorkflowId
@@ -68,7 +68,8 @@ class DeliveryPayments:
         quote, available = cap_tip_to_refund(quote), 0 if allowance is None else allowance.available
         price = quote.base_fee_wei + quote.priority_fee_wei
         if price <= cap_wei and price * gas <= available:
-            return replace(call, is_paid_at_cost=at_cost is not None)
+            cover = DeliveryCover(workflow.creator, price * gas, available)
+            return replace(call, is_paid_at_cost=at_cost is not None, cover=cover)
         if not only_paid and not cap_wei:
             return call  # The vault has no terms, so nobody could pay.
         detail = (

@@ -65,6 +65,15 @@ class DeliveryArguments:
 
 
 @dataclass(frozen=True, slots=True)
+class DeliveryCover:
+    """What a delivery costs, and what its payer reimburses according to the mined blocks."""
+
+    payer: Address
+    cost_wei: int
+    available_wei: int
+
+
+@dataclass(frozen=True, slots=True)
 class DeliverResult(CallContract):
     """A successfully simulated `deliver` call that is ready to send."""
 
@@ -83,6 +92,8 @@ class DeliverResult(CallContract):
     If False, the sender of the delivery must check for both.
     """
     is_paid_at_cost: bool = field(default=False, compare=False, kw_only=True)
+    cover: DeliveryCover | None = field(default=None, compare=False, kw_only=True)
+    """None if the sender does not depend on a reimbursement."""
     subsidy: str = field(default="", compare=False, kw_only=True)
     """Why the sender bears the gas, if it delivers only because the creator may not have moved to a new vault yet."""
 

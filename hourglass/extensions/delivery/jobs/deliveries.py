@@ -5,9 +5,11 @@ Phases do not wait for deliveries, unless a phase has a delivery as its conditio
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import takewhile
 from typing import Any
 
 import structlog
@@ -25,6 +27,7 @@ from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from hourglass.chain.block_time import MAX_REWIND_SPAN, BlockSpan
 from hourglass.chain.calls import SubmitPhaseResult
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
@@ -45,7 +48,7 @@ from hourglass.extensions.delivery.jobs.pending_results import (
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.events import LoggedEvent
-from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 SPONSORSHIP_RETRY_S = 60.0
 """Seconds before the job retries a failed read of which accounts a workflow's creator sponsors."""
@@ -103,6 +106,8 @@ class DeliveryWork(Work[PendingDelivery]):
 
     The first is set when the preceding delivery has been simulated, and the second when this delivery has.
     """
+    _in_flight_wei: Counter[Address] = field(default_factory=Counter)
+    """What each payer must still reimburse for this node's deliveries that are not mined yet."""
     _needs_lookup: asyncio.Event = field(default_factory=asyncio.Event)
     """An `asyncio.Event` that wakes the task that reads missing data about results from the contracts."""
 
@@ -240,12 +245,18 @@ class DeliveryWork(Work[PendingDelivery]):
         try:
             if before is not None:
                 await before.wait()
+            # The simulation may miss a delivery that is mined while it runs.
+            unmined_wei = self._in_flight_wei.copy()
             prepared = await self._prepare_delivery(delivery)
         finally:
             simulated.set()
             if self._last_simulation.get(delivery.workflow_phase) is simulated:
                 del self._last_simulation[delivery.workflow_phase]
+        cost_wei = self._require_cover(prepared, unmined_wei | self._in_flight_wei)
+        if isinstance(prepared, DeliverResult) and self._yield_to_unpaid(delivery):
+            return
         if delivery.is_unpaid:
+            delivery.is_unpaid = False
             self._resume_unpaid(delivery.workflow_phase)
         if not prepared.is_checked_on_chain:
             prepared = self._reject_if_stale(delivery, prepared)
@@ -254,11 +265,14 @@ class DeliveryWork(Work[PendingDelivery]):
             return
         if self.stopping.is_set():
             return
+        self._in_flight_wei += cost_wei
         try:
             receipt = await self.send(prepared)
         except RevertedError as error:
             await self._diagnose_revert(delivery, error)
             return
+        finally:
+            self._in_flight_wei -= cost_wei
         self._mark_delivered(delivery)
         self._record_subsidy(prepared)
         log.info("delivered", gas_used=receipt.gas_used, **self.log_fields(delivery))
@@ -268,12 +282,39 @@ class DeliveryWork(Work[PendingDelivery]):
         super().schedule_retry(delivery, error)
         if error.reason is not Reason.DELIVERY_UNPAID:
             return
-        delivery.is_unpaid = True
+        delivery.is_unpaid, delivery.has_yielded = True, False
         own = (
             unpaid for unpaid in self._iter_unpaid(delivery.workflow_phase) if not self.is_unsponsored(unpaid)
         )
         if next(own, None) is delivery:
             delivery.progress.next_try = min(delivery.progress.next_try, self.now + TOP_UP_POLL_S)
+
+    @staticmethod
+    def _require_cover(
+        prepared: DeliverResult | DeliveryRefusal, unmined_wei: Counter[Address]
+    ) -> Counter[Address]:
+        """Return the cost for the payer. Raises ChainError(DELIVERY_UNPAID) if unmined deliveries need its funds."""
+        if isinstance(prepared, DeliveryRefusal) or (cover := prepared.cover) is None:
+            return Counter()
+        if unmined_wei[cover.payer] + cover.cost_wei > cover.available_wei:
+            raise ChainError(
+                Reason.DELIVERY_UNPAID,
+                f"The delivery costs {ETHER.format_amount(cover.cost_wei)}, but earlier ones need "
+                f"{ETHER.format_amount(unmined_wei[cover.payer])} of the {ETHER.format_amount(cover.available_wei)} "
+                f"that {cover.payer} currently reimburses.",
+            )
+        return Counter({cover.payer: cover.cost_wei})
+
+    def _yield_to_unpaid(self, delivery: PendingDelivery) -> bool:
+        """Queue the delivery behind older ones that have not noticed a top-up, lest the consumer reject them."""
+        if delivery.has_yielded:
+            return False
+        older = takewhile(lambda other: other is not delivery, self.pending.iter_undelivered())
+        if not any(other.is_unpaid and other.workflow_phase == delivery.workflow_phase for other in older):
+            return False
+        delivery.has_yielded, delivery.progress.next_try = True, self.now
+        self._resume_unpaid(delivery.workflow_phase)
+        return True
 
     def _iter_unpaid(self, workflow_phase: WorkflowPhase) -> Iterator[PendingDelivery]:
         undelivered = self.pending.iter_undelivered()
@@ -285,7 +326,6 @@ class DeliveryWork(Work[PendingDelivery]):
 
     def _resume_unpaid(self, workflow_phase: WorkflowPhase) -> None:
         for delivery in self._iter_unpaid(workflow_phase):
-            delivery.is_unpaid = False
             if not delivery.progress.is_in_flight:
                 delivery.progress.next_try = self.now
         self.wakeup.set()

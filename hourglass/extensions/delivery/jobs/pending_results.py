@@ -110,6 +110,8 @@ class PendingDelivery:
     """The block of the `Delivered` event, or None while the delivery is pending."""
     is_unpaid: bool = False
     """True if the last try was held back, because the creator would not have reimbursed it."""
+    has_yielded: bool = False
+    """True if the delivery has let older unpaid ones try first. It does so once, as they may stay too expensive."""
 
     @property
     def workflow_phase(self) -> WorkflowPhase:

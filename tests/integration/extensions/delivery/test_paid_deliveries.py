@@ -150,7 +150,10 @@ async def test_by_default_an_at_cost_vault_ends_unpaid_deliveries_after_a_grace_
     await fees.sponsor(scene.deliveries.address)
     spending = SpendingLimits(third_party_budget=Budget(ETHER))
     sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S, spending=spending)
-    receipt = await sender.send(await prepare(), TransactionCause.PAYING_STRANGER)
+    paid = await prepare()
+    assert paid.cover is not None
+    assert 0 < paid.cover.cost_wei < paid.cover.available_wei
+    receipt = await sender.send(paid, TransactionCause.PAYING_STRANGER)
     assert receipt.is_reimbursed_at_cost
     assert spending.third_party_wei == 0
 

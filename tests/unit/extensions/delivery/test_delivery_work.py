@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -25,6 +26,7 @@ from hourglass.extensions.delivery.contracts.port import (
     Delivered,
     DeliverResult,
     DeliveryArguments,
+    DeliveryCover,
     DeliveryRefusal,
     LoggedDeliveryEvent,
     RefusalOutcome,
@@ -69,6 +71,8 @@ class Chain:
         self.sent: list[tuple[float, Address, int]] = []
         """When, by whom, and the execution's number."""
         self.is_judged = True
+        self.paid_deliveries: int | None = None
+        """How many deliveries the creator pays for in all, or None if nobody asks."""
         self.works: list[DeliveryWork] = []
         self.trouble: Callable[[DeliveryArguments], DeliveryRefusal | None] = lambda _: None
 
@@ -156,6 +160,10 @@ class Chain:
         if arguments.number in self.delivered():
             return DeliveryRefusal(RefusalOutcome.DELIVERED, "")
         ready = DeliverResult(self.address, arguments.execution_id, is_checked_on_chain=self.is_judged)
+        if self.paid_deliveries is not None:
+            if not (left := self.paid_deliveries - len(self.delivered())):
+                raise ChainError(Reason.DELIVERY_UNPAID)
+            ready = replace(ready, cover=DeliveryCover(FEED, cost_wei=1, available_wei=left))
         return self.trouble(arguments) or ready
 
     async def is_sponsored_initiator(self, workflow: WorkflowId, initiator: Address) -> bool:
@@ -240,6 +248,55 @@ def test_unpaid_deliveries_are_counted_and_resume_in_order_soon_after_a_top_up()
         chain.trouble = lambda _: None
         await asyncio.sleep(TOP_UP_POLL_S + 2 * BLOCK_S)
         assert (chain.works[0].count_unpaid(), chain.delivered()) == (0, [1, 2, 3])
+
+    play(story, AGGREGATORS[:1])
+
+
+def test_a_new_result_does_not_overtake_those_that_waited_for_a_top_up() -> None:
+    def unpaid(_: DeliveryArguments) -> None:
+        raise ChainError(Reason.DELIVERY_UNPAID)
+
+    async def story(chain: Chain) -> None:
+        chain.trouble = unpaid
+        chain.complete(1)
+        chain.complete(2)
+        await asyncio.sleep(1_000)
+        oldest = next(chain.works[0].pending.iter_undelivered())
+        await asyncio.sleep(oldest.progress.next_try - chain.works[0].now + 1)
+        chain.trouble = lambda _: None
+        chain.complete(3)
+        chain.complete(4)
+        await asyncio.sleep(TOP_UP_POLL_S + 2 * BLOCK_S)
+        assert chain.delivered() == [1, 2, 3, 4]
+
+    play(story, AGGREGATORS[:1])
+
+
+def test_a_result_that_stays_unpaid_does_not_block_a_cheaper_one() -> None:
+    def first_is_unpaid(arguments: DeliveryArguments) -> None:
+        if arguments.number == 1:
+            raise ChainError(Reason.DELIVERY_UNPAID)
+
+    async def story(chain: Chain) -> None:
+        chain.trouble = first_is_unpaid
+        chain.complete(1)
+        await asyncio.sleep(100)
+        chain.complete(2)
+        await asyncio.sleep(4 * BLOCK_S)
+        assert chain.delivered() == [2]
+
+    play(story, AGGREGATORS[:1])
+
+
+def test_a_backlog_is_delivered_only_as_far_as_a_top_up_pays() -> None:
+    async def story(chain: Chain) -> None:
+        chain.paid_deliveries = 0
+        for number in range(1, 7):
+            chain.complete(number)
+        await asyncio.sleep(100)
+        for chain.paid_deliveries in (2, 6):
+            await asyncio.sleep(TOP_UP_POLL_S + 2 * BLOCK_S)
+            assert chain.delivered() == list(range(1, chain.paid_deliveries + 1))
 
     play(story, AGGREGATORS[:1])
 
