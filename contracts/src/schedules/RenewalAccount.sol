@@ -63,15 +63,18 @@ contract RenewalAccount is ScheduleAccount {
 
     /// @notice Executes the latest version of a running stream's workflow with the same payload, and reimburses the
     /// caller's gas. The original keeps running, because its proofs may be valid on some chains.
-    /// Requirements: the caller is the owner or a listed aggregator (RenewalNotAllowed); the account is not paused
-    /// (Paused); the owner registered the workflow and authorized the original (NotRenewable); one of the
-    /// original's operator sets has a table that is newer than those of the original and of the stream's last renewal
-    /// (NoNewerTable); the deposit and daily limit cover the cost (DepositTooSmall, DailyLimitReached); the calldata
-    /// has no extra bytes (PaddedCalldata).
+    /// Requirements: the caller is the owner, or a listed aggregator in its own transaction (RenewalNotAllowed); the
+    /// account is not paused (Paused); the owner registered the workflow and authorized the original (NotRenewable);
+    /// one of the original's operator sets has a table that is newer than those of the original and of the stream's
+    /// last renewal (NoNewerTable); the deposit and daily limit cover the cost (DepositTooSmall, DailyLimitReached);
+    /// the calldata has no extra bytes (PaddedCalldata).
     function renew(bytes32 original) external nonReentrant returns (bytes32 executionId) {
         uint256 gasAtEntry = gasleft();
         if (msg.data.length != 36) revert PaddedCalldata(msg.data.length);
-        if (!_isOwnerOrListed(msg.sender)) revert RenewalNotAllowed(msg.sender);
+        // The fee vault recognizes a renewal by the transaction's sender. An aggregator with code (EIP-7702) could
+        // otherwise renew in another account's transaction, and earn from it.
+        bool isRelayed = msg.sender != tx.origin && msg.sender != owner;
+        if (isRelayed || !_isOwnerOrListed(msg.sender)) revert RenewalNotAllowed(msg.sender);
         if (spending.isPaused || limits.runs == 0) revert Paused();
         Types.ExecutionView memory old = machine.getExecution(original);
         Types.WorkflowView memory workflow = machine.getWorkflow(old.workflowId);

@@ -64,6 +64,15 @@ contract RenewalAccountTest is Scheduling {
         assertExecution(original, Types.ExecutionStatus.RUNNING);
     }
 
+    /// @dev The fee vault would not see the renewal, and would pay the aggregators for it.
+    function test_anAggregatorWithCodeRenewsOnlyInItsOwnTransaction() external {
+        vm.etch(aggregator, hex"00");
+        vm.expectRevert(abi.encodeWithSelector(RenewalAccount.RenewalNotAllowed.selector, aggregator));
+        vm.prank(aggregator, stranger);
+        account.renew(original);
+        assertExecution(_renew(original), Types.ExecutionStatus.RUNNING);
+    }
+
     function test_eachTableOfEachOperatorSetPaysOnce() external {
         _renew(original);
         _expectRefusal(original, RenewalAccount.NoNewerTable.selector);
