@@ -80,7 +80,8 @@ class AggregatorConfig(StrictModel):
     """Destination chains to which the aggregator relays cross-chain reports."""
     deliver_unpaid: bool = True
     """If true, deliver results to consumer contracts even if nobody reimburses the gas. If you do not set it, that
-    does not apply under a fee vault that charges gas at cost, except to older workflows in the vault's first 14 days.
+    does not apply under a fee vault that charges gas at cost, except to older workflows in the vault's first 14 days,
+    and to cheap deliveries of executions that the creator did not pay for itself.
     """
     feeds_of: tuple[ChecksummedAddress, ...] = ()
     """The workflow creators for whom this aggregator writes stream values to feed contracts (`deliver_to`) at its

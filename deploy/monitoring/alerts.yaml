@@ -267,7 +267,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} pays for deliveries of a creator that has not moved to the new fee vault."
-          description: "These deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` names the creator, who must run `hourglass fees deposit` and `fees allow`."
+          description: "Expensive deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` names the creator, who must run `hourglass fees deposit` and `fees allow`."
 
       - alert: HourglassFeedUnpaid
         expr: >-

@@ -307,7 +307,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a pays for deliveries of a creator that has not moved to the new fee vault."
-              description: "These deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` names the creator, who must run `hourglass fees deposit` and `fees allow`."
+              description: "Expensive deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` names the creator, who must run `hourglass fees deposit` and `fees allow`."
       - {eval_time: 80m, alertname: HourglassDeliverySubsidized, exp_alerts: []}
 
   - name: a gas deposit stops paying for a feed

@@ -69,8 +69,8 @@ async def describe_swap(site: Site, fees: FeesConfig, replaced: Address) -> Asyn
             "refunds to the new vault. Update them before the switch."
         )
         yield (
-            f"Aggregators stop making deliveries that the author's balance does not pay for: {GRACE_DAYS} days after "
-            "the switch, or with the author's next release. Tell the authors before the switch."
+            f"Aggregators stop making expensive deliveries that the author's balance does not pay for: {GRACE_DAYS} "
+            "days after the switch, or with the author's next release. Tell the authors before the switch."
         )
         if not await _can_sponsor_schedules(site):
             yield EARLIER_SCHEDULES_NOTE.removeprefix("! ")

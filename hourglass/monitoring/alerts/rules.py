@@ -355,8 +355,8 @@ RULES = (
         0,
         AlertSeverity.WARNING,
         "{{ $labels.instance }} pays for deliveries of a creator that has not moved to the new fee vault.",
-        "These deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` names "
-        "the creator, who must run `hourglass fees deposit` and `fees allow`.",
+        "Expensive deliveries stop 14 days after the change of vault. The log line `a delivery was not reimbursed` "
+        "names the creator, who must run `hourglass fees deposit` and `fees allow`.",
     ),
     Rule(
         "HourglassFeedUnpaid",

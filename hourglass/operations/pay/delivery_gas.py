@@ -40,7 +40,7 @@ async def explain_unpaid_deliveries(payer: Payer, deliveries: Address) -> str:
     if account.balance and has_limit:
         return ""
     return (
-        f"! Aggregators will not deliver this release's results, because {payer.address} has no "
+        f"! Aggregators may not deliver this release's results, because {payer.address} has no "
         f"{'daily budget' if account.balance else 'balance'} in the fee vault. A schedule's own deposit does not pay "
         "for deliveries. Declare `funding.deposit`, or run `hourglass fees deposit ETHER --per-day ETHER`."
     )

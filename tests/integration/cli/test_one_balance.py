@@ -251,7 +251,7 @@ async def test_a_schedule_with_its_own_deposit_is_warned_of_unpaid_deliveries_an
 ) -> None:
     await install_vault(author)
     declare_keeper(author)
-    author.project["funding"], warning = {"schedules": {"deposit": "1 ether"}}, "will not deliver"
+    author.project["funding"], warning = {"schedules": {"deposit": "1 ether"}}, "may not deliver"
     shown = await said(author, *author.write(), "--yes")
     assert shown.index(warning) < shown.index("now pays for the gas"), "it precedes the registration"
     await author.user.ask("fees", "deposit", "1")

@@ -7,6 +7,7 @@ from functools import partial
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Block
@@ -76,7 +77,10 @@ class DeliveryPayments:
             f"The delivery costs {ETHER.format_amount(price * gas)}, but {workflow.creator} currently reimburses up to "
             f"{ETHER.format_amount(available)}, at a gas price of at most {format_gwei(cap_wei)}."
         )
-        if not only_paid and await self._is_in_grace(vault.address, workflow.workflow_id):
+        if not only_paid and (
+            await _margin_covers(vault, workflow, arguments, gas)
+            or await self._is_in_grace(vault.address, workflow.workflow_id)
+        ):
             return replace(call, subsidy=detail)
         raise ChainError(Reason.DELIVERY_UNPAID, detail)
 
@@ -115,6 +119,21 @@ class DeliveryPayments:
             if block is None or block.timestamp < earliest:
                 break
         return None
+
+
+async def _margin_covers(
+    vault: FeeVault, workflow: RegisteredWorkflow, arguments: DeliveryArguments, gas: int
+) -> bool:
+    """Return True if a schedule or a third party paid for the execution, with a margin as large as this gas.
+
+    A schedule's own deposit cannot pay for deliveries, and its service must not stop when the AVS changes its vault.
+    """
+    definition = workflow.definition
+    results = 1 + len(definition.phases[arguments.phase_index].dependencies)
+    if gas * max(len(definition.consumers), 1) > MARGIN_GAS * results:
+        return False
+    escrow = await vault.escrow(arguments.execution_id)
+    return escrow is not None and escrow.payer != workflow.creator
 
 
 async def _read_gas_cap_wei(vault: FeeVault, at_cost: AtCostVault | None) -> int:

@@ -206,7 +206,7 @@ class DeliveryWork(Work[PendingDelivery]):
     def earliest_start_time(self, delivery: PendingDelivery) -> float:
         """Return the time at which this node may send the delivery, or infinity if it should not be sent.
 
-        Aggregators take turns in the same order for all executions of a workflow. If each execution had its own leader,
+        Aggregators take turns in the same order for a day of a workflow's executions. If each had its own leader,
         a later result could arrive first. Many consumers would then reject the earlier result.
         """
         if (
@@ -219,9 +219,8 @@ class DeliveryWork(Work[PendingDelivery]):
             and self.pending.sponsorship.revert_count(delivery.workflow_phase) >= MAX_UNSPONSORED_REVERTS
         ):
             return float("inf")
-        return self.turns.turn_starts_at(
-            delivery.progress, ExecutionId(delivery.workflow_id), delivery.arguments.phase_index
-        )
+        index = PhaseIndex(delivery.arguments.phase_index + delivery.leader_term)
+        return self.turns.turn_starts_at(delivery.progress, ExecutionId(delivery.workflow_id), index)
 
     def fairness_group(self, delivery: PendingDelivery) -> Hashable:
         """Group by workflow and phase, so that one workflow cannot starve another."""

@@ -81,6 +81,10 @@ class SponsorshipCache:
         return self._reverted[place]
 
 
+LEADER_BLOCKS = 7_200
+"""The blocks after which another aggregator leads a workflow's deliveries: a day on Ethereum. A sender bears a fifth of
+the gas, which all aggregators get back in equal parts.
+"""
 MAX_ABANDONED = 1_000
 """Maximum number of abandoned deliveries that are kept in memory.
 
@@ -112,6 +116,8 @@ class PendingDelivery:
     """True if the last try was held back, because the creator would not have reimbursed it."""
     has_yielded: bool = False
     """True if the delivery has let older unpaid ones try first. It does so once, as they may stay too expensive."""
+    leader_term: int = 0
+    """Selects the order of the aggregators' turns. Results that wait together share it, so that none overtakes."""
 
     @property
     def workflow_phase(self) -> WorkflowPhase:
@@ -181,6 +187,7 @@ class PendingDeliveries:
     _consumers: dict[WorkflowPhase, list[tuple[BlockNumber, Consumer | None]]] = field(default_factory=dict)
     """The known history of each phase's consumers, oldest first."""
     _undecided: dict[ResultKey, _CompletedResult] = field(default_factory=dict)
+    _latest: dict[WorkflowPhase, ResultKey] = field(default_factory=dict)
     _delivered: dict[ResultKey, BlockNumber] = field(default_factory=dict)
     """The blocks of `Delivered` events that have no matching pending delivery yet.
 
@@ -302,12 +309,19 @@ class PendingDeliveries:
                 arguments = DeliveryArguments(*key, number, completed.result, workflow)
                 start = None if started.initiator is None else (started.workflow_id, started.initiator)
                 progress, delivered = RetryState(completed.since, self.waits), self._delivered.get(key)
-                self.deliveries[key] = PendingDelivery(
-                    arguments, workflow, completed.block, progress, start, delivered
-                )
+                delivery = PendingDelivery(arguments, workflow, completed.block, progress, start, delivered)
+                delivery.leader_term = self._find_leader_term(delivery)
+                self.deliveries[key], self._latest[delivery.workflow_phase] = delivery, key
         if before or self.is_backfill_complete:
             del self._undecided[key]
             self._delivered.pop(key, None)
+
+    def _find_leader_term(self, delivery: PendingDelivery) -> int:
+        key = self._latest.get(delivery.workflow_phase)
+        before = None if key is None else self.deliveries.get(key)
+        if before is not None and (before.delivered is None or before.delivered >= delivery.completed):
+            return before.leader_term
+        return delivery.completed // LEADER_BLOCKS
 
     @property
     def is_idle(self) -> bool:

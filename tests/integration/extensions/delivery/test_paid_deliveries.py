@@ -10,13 +10,15 @@ from paying_at_cost import ETHER, AtCost
 from shared_chain import SharedChain
 from waiting import TIMEOUT_S
 
-from hourglass.chain.calls import Receipt
+from hourglass.chain.calls import Account, ExecuteWorkflow, Receipt
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.fees.vault import Allowance, FeeVault
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts import payment
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.payment import GRACE_DAYS
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
@@ -170,3 +172,30 @@ async def test_a_workflow_registered_under_an_at_cost_vault_gets_no_unpaid_deliv
     with pytest.raises(ChainError) as unpaid:
         await replace(scene.deliveries, only_paid=None).prepare_delivery(arguments, THIRD_PARTY.address)
     assert unpaid.value.reason is Reason.DELIVERY_UNPAID
+
+
+async def test_the_margin_of_an_execution_that_another_account_paid_for_covers_a_cheap_delivery(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A schedule with its own deposit is such an account."""
+    world, fees = scene.world, await AtCost.install(scene.world)
+    await world.advance(GRACE_DAYS * 86_400 + 60)
+    await world.send(scene.deliveries.build_call("setStarter", THIRD_PARTY.address, True))
+    price = await fees.vault.quote(scene.workflow, THIRD_PARTY.address, b"", 1)
+
+    async def prepare(initiator: Account) -> DeliverResult:
+        receipt = await world.send(ExecuteWorkflow(scene.workflow, b"", price.amount), initiator)
+        execution = receipt.events[0].event.execution_id
+        await world.send(await world.build_result_submission(execution, FIRST, PRICE))
+        number = await scene.deliveries.get_execution_number(execution)
+        arguments = DeliveryArguments(execution, FIRST, number, PRICE)
+        return await replace(scene.deliveries, only_paid=None).prepare_delivery(
+            arguments, THIRD_PARTY.address
+        )
+
+    assert (await prepare(THIRD_PARTY)).subsidy
+    with pytest.raises(ChainError, match="currently reimburses"):
+        await prepare(world.admin)
+    monkeypatch.setattr(payment, "MARGIN_GAS", MARGIN_GAS // 2)  # as for a consumer that needs twice the gas
+    with pytest.raises(ChainError, match="currently reimburses"):
+        await prepare(THIRD_PARTY)

@@ -31,6 +31,7 @@ from hourglass.extensions.delivery.contracts.port import (
     LoggedDeliveryEvent,
     RefusalOutcome,
 )
+from hourglass.extensions.delivery.jobs import pending_results
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
@@ -406,3 +407,27 @@ def test_a_consumer_that_spends_gas_on_strangers_results_gets_no_more_of_them() 
         await asyncio.sleep(3_000)
 
     assert len(play(story, AGGREGATORS[:1]).sent) <= 2 * MAX_UNSPONSORED_REVERTS + 4
+
+
+def test_the_leader_changes_with_time_but_not_while_results_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pending_results, "LEADER_BLOCKS", 1)
+
+    def unpaid(_: DeliveryArguments) -> None:
+        raise ChainError(Reason.DELIVERY_UNPAID)
+
+    async def story(chain: Chain) -> None:
+        for number in range(1, 9):
+            chain.complete(number)
+            await asyncio.sleep(5 * BLOCK_S)
+        assert {who for _, who, _ in chain.sent} == set(AGGREGATORS)
+        chain.trouble = unpaid
+        for number in range(9, 17):
+            chain.complete(number)
+            await asyncio.sleep(2 * BLOCK_S)
+        waiting = [delivery for work in chain.works for delivery in work.pending.iter_undelivered()]
+        assert (len(waiting), len({delivery.leader_term for delivery in waiting})) == (16, 1)
+        chain.trouble = lambda _: None
+        await asyncio.sleep(1_000)
+        assert chain.delivered() == list(range(1, 17))
+
+    play(story)
