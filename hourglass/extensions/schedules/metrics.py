@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.metrics import COUNTER, GAUGE, define_metric
+from hourglass.extensions.schedules.contracts.listing import attribute_funds
 from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.extensions.schedules.jobs.renewal_funds import LowAccount
 from hourglass.extensions.schedules.jobs.renewals import DueRenewal
@@ -57,7 +58,10 @@ def schedule_metric_families(
         for overview in (() if work is None else work.overview)
         if overview.lasts_until and is_active(overview)
     ]
-    richest = sorted(active, key=lambda overview: overview.funds_wei, reverse=True)[:MAX_SCHEDULE_SERIES]
+    funds = attribute_funds(active)
+    richest = sorted(active, key=lambda overview: funds[overview.schedule], reverse=True)[
+        :MAX_SCHEDULE_SERIES
+    ]
     times = [(overview.schedule, overview.owner, overview.lasts_until or 0) for overview in richest]
     times += low_accounts[:MAX_SCHEDULE_SERIES]
     yield DEPOSIT_EXHAUSTION_TIME.with_samples(

@@ -10,7 +10,7 @@ import structlog
 from aggregator.sources.phases import PhaseSource
 from aggregator.table_outlook import TableNeed, needs_to_start
 from hourglass.chain.loop_time import loop_time
-from hourglass.extensions.schedules.contracts.listing import serving_priority
+from hourglass.extensions.schedules.contracts.listing import rank_schedules
 from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import is_active
@@ -48,7 +48,7 @@ class ScheduleNeeds:
         """Return the needs of the creators' active, funded schedules. A failed read keeps the previous needs."""
         scheduled = dict.fromkeys(
             (overview.creator, overview.workflow)
-            for overview in sorted(self.overviews(), key=serving_priority)
+            for overview in rank_schedules(self.overviews())
             if overview.is_creator_owned
             and overview.is_registered
             and is_active(overview)

@@ -4,7 +4,8 @@ Each poll reads the newest page of the list and a few other pages. The next poll
 poll therefore needs only a limited number of requests, even with thousands of unfunded schedules.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from hourglass.common.bounded_cache import BoundedCache
@@ -83,9 +84,7 @@ class ScheduleList:
             replace(overview, is_registered=(overview.creator, overview.workflow) in self._registered)
             for overview in self._tracked.values()
         ]
-        self._tracked = {
-            overview.schedule: overview for overview in sorted(known, key=serving_priority)[:MAX_TRACKED]
-        }
+        self._tracked = {overview.schedule: overview for overview in rank_schedules(known)[:MAX_TRACKED]}
         return tuple(self._tracked.values())
 
     def find(self, schedule: Address) -> ScheduleOverview | None:
@@ -138,7 +137,7 @@ class ScheduleList:
 
 
 def serving_priority(overview: ScheduleOverview) -> tuple[bool, bool, int]:
-    """Return the sort key that determines which schedules an aggregator serves first.
+    """Return the sort key of a schedule that shares its funds with no other.
 
     Schedules owned by their workflow's creator come first, then schedules that can pay for a start. Ties are ordered by
     deposit.
@@ -148,6 +147,28 @@ def serving_priority(overview: ScheduleOverview) -> tuple[bool, bool, int]:
         not (overview.can_pay and overview.is_registered),
         -overview.funds_wei,
     )
+
+
+def rank_schedules(overviews: Iterable[ScheduleOverview]) -> list[ScheduleOverview]:
+    """Return the schedules in the order in which an aggregator serves them."""
+    ranked = sorted(overviews, key=serving_priority)
+    funds = attribute_funds(ranked)
+    return sorted(ranked, key=lambda overview: (serving_priority(overview)[:2], -funds[overview.schedule]))
+
+
+def attribute_funds(overviews: Iterable[ScheduleOverview]) -> dict[Address, int]:
+    """Return the wei by which each schedule competes for a limited number of places.
+
+    An owner's n-th sponsored schedule counts 1/n of the balance. Otherwise one balance could take every place.
+    """
+    funds: dict[Address, int] = {}
+    sponsored = Counter[Address]()
+    for overview in sorted(overviews, key=lambda overview: not overview.is_active):
+        funds[overview.schedule] = overview.funds_wei
+        if overview.sponsor is not None:
+            sponsored[overview.owner] += 1
+            funds[overview.schedule] //= sponsored[overview.owner]
+    return funds
 
 
 def may_succeed_with_smaller_batch(error: ChainError) -> bool:

@@ -8,7 +8,7 @@ import structlog
 
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.extensions.schedules.contracts.budget import Funding
-from hourglass.extensions.schedules.contracts.listing import serving_priority
+from hourglass.extensions.schedules.contracts.listing import rank_schedules
 from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS, apply_funding
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Schedules
 from hourglass.extensions.schedules.contracts.status import is_active, is_deposit_low
@@ -60,7 +60,7 @@ class Forecasts:
         """Read a few outdated schedules, and forget those that are no longer served. `now` is the event loop time."""
         served = {
             overview.schedule: overview
-            for overview in sorted(overviews, key=serving_priority)
+            for overview in rank_schedules(overviews)
             if overview.usage is not None and overview.is_registered and is_active(overview)
         }
         self._readings = {address: known for address, known in self._readings.items() if address in served}

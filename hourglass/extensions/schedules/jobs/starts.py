@@ -31,7 +31,7 @@ from hourglass.extensions.schedules.contracts.errors import (
     format_unpaid_starts,
     name_obstacle,
 )
-from hourglass.extensions.schedules.contracts.listing import serving_priority
+from hourglass.extensions.schedules.contracts.listing import rank_schedules
 from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
@@ -265,7 +265,7 @@ class StartWork(Work[DueStart]):
             ]
             watched = [
                 overview
-                for overview in sorted(active, key=serving_priority)[:MAX_WATCHED]
+                for overview in rank_schedules(active)[:MAX_WATCHED]
                 if overview.funds_wei or overview.sponsor is not None
             ]
             self._events.watch(watched)
@@ -320,9 +320,8 @@ class StartWork(Work[DueStart]):
         poll_token, offset = await self._wait_for_change(), 0
         while True:
             now = None if self.head is None else self.head.timestamp
-            known = sorted(
-                (overview for overview in self.timed.values() if overview.is_creator_owned == is_own),
-                key=serving_priority,
+            known = rank_schedules(
+                overview for overview in self.timed.values() if overview.is_creator_owned == is_own
             )
             candidates = [overview for overview in known if _may_be_due(overview, now)]
             idle = [overview.schedule for overview in known if not _may_be_due(overview, now)]
@@ -508,7 +507,7 @@ class StartWork(Work[DueStart]):
         Schedules that belong to their workflow's creator come first. The other schedules follow, ordered by deposit.
         """
         found = []
-        for overview in sorted(self.overview, key=serving_priority):
+        for overview in rank_schedules(self.overview):
             waiting = (
                 due
                 for due in self.starts.by_schedule.get(overview.schedule, {}).values()

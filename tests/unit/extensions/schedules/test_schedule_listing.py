@@ -1,8 +1,9 @@
 """Lists to which anybody may add cost a limited number of requests, and hide nobody's schedule."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.listing import (
     MAX_FAILED_REQUESTS,
@@ -87,6 +88,16 @@ async def test_a_creator_s_own_comes_before_a_thousand_that_only_look_like_it() 
     assert len(found) == MAX_TRACKED
     first = min(found, key=serving_priority)
     assert (first.schedule, first.is_creator_owned) == (own.schedule, True)
+
+
+async def test_one_balance_does_not_count_in_full_for_each_of_its_schedules() -> None:
+    def sponsored(number: int, owner: Address, wei: int) -> ScheduleOverview:
+        return replace(made(number, owner, 0), sponsor=PayerAccount(wei, wei, 0, 0), can_pay=True, next_at=1)
+
+    many = [sponsored(number, STRANGER, 3 * 10**18) for number in range(1, MAX_TRACKED + 1)]
+    many[0] = replace(many[0], is_paused=True)
+    found = await of(*many, sponsored(9_999, numbered(7), 2 * 10**18)).listed().poll()
+    assert [one.schedule for one in found[:3]] == [numbered(2), numbered(9_999), numbered(3)]
 
 
 async def test_a_schedule_that_no_endpoint_can_answer_for_hides_no_other() -> None:
