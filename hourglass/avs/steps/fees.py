@@ -4,7 +4,7 @@ from hourglass.avs.changes import Change, Findings, Note, Target
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.steps.contracts import state_machine
-from hourglass.avs.steps.vault_swap import check_pricer, describe_swap
+from hourglass.avs.steps.vault_swap import check_pricer, describe_removal, describe_swap
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.common.amounts import format_gwei
@@ -21,6 +21,8 @@ async def configure_fees(deployment: AvsDeployment) -> Findings:
     if fees is None:
         if current != ZERO_ADDRESS:
             yield machine.change(f"stop charging fees through {current}", "setFeeVault", ZERO_ADDRESS)
+            async for text in describe_removal(site, current):
+                yield Note(site.chain_id, text)
         return
     async for finding in _set_terms(site, fees) if fees.at_cost else _set_earlier_prices(site, fees):
         yield finding

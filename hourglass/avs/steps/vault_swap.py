@@ -1,4 +1,4 @@
-"""Notes on replacing a fee vault with one of the other kind."""
+"""Notes on replacing or removing a fee vault."""
 
 from collections.abc import AsyncIterator
 
@@ -20,6 +20,10 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 DEFAULTS = FeesConfig.model_validate(DEFAULT_FEES)
 LOW_GAS_PRICE_WEI = 100 * 10**9
 """The gas price up to which the default fees are measured to pay every party."""
+SPONSORED_SCHEDULES_NOTE = (
+    "Schedules that an author's balance pays for stop at the switch, unless each has its own deposit: `hourglass "
+    "schedule deposit`."
+)
 
 
 def describe_cheaper_vault(deployment: AvsDeployment) -> str | None:
@@ -77,9 +81,20 @@ async def describe_swap(site: Site, fees: FeesConfig, replaced: Address) -> Asyn
         async for text in _compare_prices(FeeVault(site.chain, replaced), fees.terms(site.owner)):
             yield text
     elif was_at_cost and not fees.at_cost:
+        yield f"The earlier vault has no budgets. {SPONSORED_SCHEDULES_NOTE}"
+    elif was_at_cost:
         yield (
-            "The earlier vault has no budgets. Schedules that an author's balance pays for stop at the switch, unless "
-            "each has its own deposit: `hourglass schedule deposit`."
+            "Budgets and sponsorships do not move. Schedules that an author's balance pays for stop at the switch, "
+            "until the author runs `hourglass release publish` again. Tell the authors before the switch."
+        )
+
+
+async def describe_removal(site: Site, removed: Address) -> AsyncIterator[str]:
+    """Yield what the owner should know before the state machine stops charging fees."""
+    if await AtCostVault.at(site.chain, removed) is not None:
+        yield (
+            f"{SPONSORED_SCHEDULES_NOTE} Tell the authors before the switch. Afterwards, `hourglass fees withdraw "
+            f"--vault {removed}` returns a balance."
         )
 
 

@@ -64,6 +64,9 @@ async def test_a_safe_moves_to_the_at_cost_vault_through_the_timelock_and_back(l
     recorded = yaml.safe_load(launch.file.with_suffix(".lock").read_text())["chains"][31_337]
     assert recorded["contracts"] | recorded["vault_modules"] == contracts(plan)
 
+    launch.edit(fees=None)
+    assert "stop at the switch" in notes(await launch.plan())
+
     launch.edit(fees=EARLIER_FEES)
     with pytest.raises(ConfigError, match="`fees` lacks `at_cost`"):
         await launch.plan()
