@@ -67,6 +67,7 @@ class StreamRecord:
             proof.count <= proof.tick - last_tick
             and proof.count < proof.tick
             and self._was_down_after(last_tick, watching_since)
+            and not (before is not None and _resumes(before.count, proof.count))
         ):
             self.has_hidden_ticks = True
         # The same rule as in VaultRecounts.sol: a count that has fallen by less than half only lags behind.
@@ -146,3 +147,11 @@ class StreamRecord:
 
     def _was_down_after(self, tick: int, watching_since: int) -> bool:
         return self.schedule.due_time(tick + 1) < watching_since
+
+
+def _resumes(before: int, after: int) -> bool:
+    """Return True if a count goes on from where it stopped, give or take the ticks that a crash left unsaved.
+
+    A restarted count gets there only by chance. The aggregator that certified its ticks then raises the charge.
+    """
+    return RETAINED_TICKS < before <= after <= before + RETAINED_TICKS

@@ -177,6 +177,19 @@ async def test_a_node_that_missed_the_last_ticks_lowers_no_charge() -> None:
 
 
 @on_virtual_time
+async def test_a_payer_gets_back_a_long_outage_in_which_every_node_restarted() -> None:
+    async with network() as scene:
+        stream = await scene.start(WorkflowDefinition("long", (replace(WATCH, timeout_s=6 * HOUR_S),)))
+        await scene.tick(stream, counted(*range(1, 10)))
+        await scene.advance(12 * INTERVAL_S)
+        await restart(scene, blocks=1)
+        await scene.settle()
+        await scene.tick(stream, {24: 10})
+        await scene.complete(stream, last_tick=24, count=10)
+        assert await scene.charged_ticks(stream) == 10
+
+
+@on_virtual_time
 async def test_a_count_that_is_too_low_is_raised_whatever_the_gas() -> None:
     async with network(CHEAP_TICKS) as scene:
         await scene.nodes[0].stop()

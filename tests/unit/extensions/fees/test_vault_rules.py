@@ -75,6 +75,18 @@ def test_a_node_that_was_down_lowers_a_charge_only_if_the_count_cannot_have_rest
     assert change(record, last_tick=600, count=count, watching_since=back) == expected
 
 
+@pytest.mark.parametrize(
+    ("before", "count", "expected"),
+    [(200, 200, -800), (200, 201, -799), (200, 208, -792), (200, 209, 0), (200, 199, 0), (3, 4, 0)],
+)
+def test_a_count_that_resumes_where_it_stopped_shows_an_outage(
+    before: int, count: int, expected: int
+) -> None:
+    back = START + 890
+    record = add(record_of({before: before}), {900: count}, watching_since=back)
+    assert change(record, last_tick=900, count=count, watching_since=back) == expected
+
+
 def test_a_result_without_ticks_is_trusted_only_by_a_node_that_watched_all_along() -> None:
     assert change(record_of({}), last_tick=0, count=0) == -1_000
     assert change(record_of({}), last_tick=0, count=0, watching_since=START + 500) == 0
