@@ -66,7 +66,7 @@ from hourglass.devtools.simulator.plan import (
     generate_stakes,
     seeded_random,
 )
-from hourglass.devtools.simulator.schedules import SimulatedSchedules
+from hourglass.devtools.simulator.schedules import SPARE_GAS_WEI, SimulatedSchedules
 from hourglass.devtools.simulator.slow_performer import SlowPerformer
 from hourglass.devtools.simulator.workflows import (
     BN254_SET,
@@ -310,6 +310,7 @@ class SimulatedNetwork:
         while True:
             state = self.ledger.latest_block.state
             fee = quote_start(state, state.workflows[workflow].definition)
+            fee += SPARE_GAS_WEI * state.at_cost.is_installed
             self.ledger.send(ExecuteWorkflow(workflow, payload, fee), ADMIN)
             for _ in range(5):
                 await asyncio.sleep(BLOCK_S)

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import cast
 
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.oracle.vault import COUNTING_S
 from hourglass.devtools.simulator.plan import seeded_random
 from hourglass.testing.virtual_time import VirtualTimeLoop
 
@@ -12,8 +13,6 @@ HOUR_S, DAY_S = 3_600, 86_400
 PAYOUT_WAIT_S, CORRECTION_WAIT_S = 7 * DAY_S, 3 * DAY_S
 REACTION_S = 120
 """The time limit for the aggregators to send what is due."""
-COUNTING_S = 130
-"""The time in which an aggregator counts and stores the attendance of a result. A skip must not cut it short."""
 RESTART_PROBABILITY = 0.5
 
 

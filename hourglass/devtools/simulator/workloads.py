@@ -12,7 +12,7 @@ from random import Random
 
 from hourglass.chain.calls import Account, Call, CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.devtools.simulator.oracle.causes import trigger_events_in_block
-from hourglass.devtools.simulator.schedules import ETHER, GWEI, MOVED_TOPIC
+from hourglass.devtools.simulator.schedules import ETHER, GWEI, MOVED_TOPIC, SPARE_GAS_WEI
 from hourglass.devtools.simulator.workflows import (
     TIMEOUT_S,
     CompiledWorkflow,
@@ -160,7 +160,11 @@ class Workloads:
             if workflow.definition_hash == work.definition_hash:
                 self._send(
                     account,
-                    ExecuteWorkflow(workflow_id, payload, quote_start(state, work.definition)),
+                    ExecuteWorkflow(
+                        workflow_id,
+                        payload,
+                        quote_start(state, work.definition) + SPARE_GAS_WEI * state.at_cost.is_installed,
+                    ),
                 )
 
     def _start_schedules_for_event(self, event: StartingEvent) -> None:

@@ -36,6 +36,8 @@ GWEI = 10**9
 RECOUNT_WEI, PAYOUT_WEI = 1_000_000 * 2 * GWEI, 500_000 * 2 * GWEI
 """Upper bounds on the cost of a recount and of a payout, at the gas price of the calm period."""
 AGGREGATORS_BPS, TOLERANCE_BPS = 1_500, 200
+COUNTING_S = 130
+"""The time in which an aggregator counts and stores the attendance of a result. A crash before that loses it."""
 NOTICE_S = 30
 """The seconds after an execution's end in which certified ticks are still charged."""
 
@@ -220,6 +222,7 @@ class VaultOracle:
     def _has_sample(self, pool: PoolBooks, payout: Entry) -> bool:
         """Return True if the payout's sender has seen most of each kind of work. Doubt favours the operator."""
         sender, phases = payout.transaction.sender, list[bool]()
+        runs = [run for run in self.ticks.runs if run.account == sender]
         seen = {
             (tick.stream, tick.tick) for run in self.ticks.runs if run.account == sender for tick in run.ticks
         }
@@ -231,7 +234,8 @@ class VaultOracle:
                 if (key.execution, key.phase) == phase
             )
             if not self._definition(*phase).is_stream:
-                phases.append(entry.transaction.sender == sender)
+                is_stored = any(run.started_at <= entry.at <= run.ended_at - COUNTING_S for run in runs)
+                phases.append(entry.transaction.sender == sender and is_stored)
             elif 4 * sum((key.execution, key.phase) == phase for key, _ in seen) <= 3 * signed:
                 return False
         return 2 * sum(phases) >= len(phases)
