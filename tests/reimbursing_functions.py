@@ -2,49 +2,56 @@
 
 import re
 from collections.abc import Iterator
-from functools import cache
+from dataclasses import dataclass
 from pathlib import Path
 
-SOURCES = Path(__file__).parents[1] / "contracts" / "src"
-PRICES_GAS = re.compile(r"tx\.gasprice|GasPrices\.\w+\(|\.payBack\(|\.payGas\b")
-FUNCTION = re.compile(r"^    (?:function|modifier) (\w+)\(([^{;]*)\{(.*?)^    \}", re.MULTILINE | re.DOTALL)
-INTERNAL_CALL = re.compile(r"(?<![.\w])(\w+)\(|\b[A-Z]\w+\.(\w+)\(")
+CONTRACTS = Path(__file__).parents[1] / "contracts"
+PRICING = re.compile(r"GasPrices\.refunded\(|IFeeCredits\.payGas|vault\.settle(Signers)?\(")
+"""Code that prices a reimbursement, or has the fee vault do so."""
 
 
-@cache
-def _read(path: Path) -> str:
-    return re.sub(r"//.*", "", path.read_text("utf-8"))
+@dataclass(frozen=True)
+class Function:
+    """A function or modifier. `text` is everything after its name."""
+
+    contract: str
+    name: str
+    text: str
+
+    @property
+    def is_entry_point(self) -> bool:
+        return re.search(r"\b(external|public)\b", self.text.partition("{")[0]) is not None
 
 
-@cache
-def _with_imports(path: Path) -> frozenset[Path]:
-    """Return the file, and those that define its base contracts and libraries."""
-    inherited = " ".join(re.findall(r"contract \w+ is ([^{]+)", _read(path)))
-    imported = [
-        (path.parent / relative).resolve()
-        for names, relative in re.findall(r'import \{([^}]+)\} from "(\.[^"]+)"', _read(path))
-        if "libraries/" in relative or set(re.findall(r"\w+", names)) & set(re.findall(r"\w+", inherited))
-    ]
-    return frozenset({path}.union(*map(_with_imports, imported)))
-
-
-def _names_used(header: str, body: str) -> set[str]:
-    """Return the functions that a body calls, and the words after the parameters, among which are its modifiers."""
-    return {*map("".join, INTERNAL_CALL.findall(body)), *re.findall(r"\w+", header.partition(")")[2])}
-
-
-def _entry_points(path: Path) -> Iterator[str]:
-    functions = [found for each in _with_imports(path) for found in FUNCTION.findall(_read(each))]
-    pricing = {name for name, _, body in functions if PRICES_GAS.search(body)}
-    calls = [(name, _names_used(header, body)) for name, header, body in functions]
-    while callers := {name for name, called in calls if called & pricing} - pricing:
-        pricing |= callers
-    for name, header, _ in FUNCTION.findall(_read(path)):
-        words = set(re.findall(r"\w+", header))
-        if name in pricing and words & {"external", "public"} and not words & {"view", "pure"}:
-            yield f"{path.stem}.{name}"
+def read_contracts() -> Iterator[tuple[str, set[str], list[Function]]]:
+    """Yield each contract or library with the contracts that it may use and its functions, relying on `forge fmt`."""
+    for path in (CONTRACTS / "src").rglob("*.sol"):
+        source = re.sub(r"//.*", "", path.read_text("utf-8"))
+        for name, body in re.findall(
+            r"^(?:abstract )?(?:contract|library) (\w+)(.*?)^}", source, re.MULTILINE | re.DOTALL
+        ):
+            parts = re.split(r"^    (?:function|modifier) (\w+)", body, flags=re.MULTILINE)
+            functions = [Function(name, *pair) for pair in zip(parts[1::2], parts[2::2], strict=True)]
+            bases, libraries = re.findall(r"\w+", body.partition("{")[0]), re.findall(r"(\w+)\.", body)
+            yield name, {*bases, *libraries}, functions
 
 
 def find_reimbursing_functions() -> set[str]:
-    """Return the state-changing functions that depend on the gas price, as `File.function`."""
-    return {name for path in SOURCES.rglob("*.sol") for name in _entry_points(path.resolve())}
+    """Return the entry points that reach `PRICING` through their own contract, its bases and its libraries."""
+    contracts = list(read_contracts())
+    uses = {name: {name} | used for name, used, _ in contracts}
+    for _ in contracts:
+        uses = {name: used.union(*(uses.get(other, ()) for other in used)) for name, used in uses.items()}
+    functions = [function for _, _, defined in contracts for function in defined]
+    found = {function for function in functions if PRICING.search(function.text)}
+    pending = list(found)
+    while pending:
+        callee = pending.pop()
+        if callee.is_entry_point:
+            continue
+        for caller in functions:
+            is_candidate = caller not in found and callee.contract in uses[caller.contract]
+            if is_candidate and re.search(rf"\b{callee.name}\(", caller.text):
+                found.add(caller)
+                pending.append(caller)
+    return {f"{function.contract}.{function.name}" for function in found if function.is_entry_point}

@@ -69,7 +69,7 @@ SECTIONS = (
     Section(
         "Fee vault",
         "Workflow registration and `executeWorkflow` can revert with these errors if a fee vault charges for them.",
-        ("interfaces/IFeeVault.sol",),
+        ("interfaces/IFeeVault.sol", "interfaces/IAtCostVault.sol"),
         notices.FEE_VAULT,
     ),
     Section(

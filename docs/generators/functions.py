@@ -55,6 +55,18 @@ SECTIONS = (
     Section("WorkflowStateMachine", ("interfaces/IWorkflowStateMachine.sol",), "WorkflowRegistry"),
     Section("WorkflowRegistry", ("interfaces/IWorkflowStateMachine.sol",)),
     Section("TriggerConditions", ("interfaces/ITriggerConditions.sol",)),
+    Section(
+        "AtCostVault",
+        (
+            *(
+                f"fees/Vault{part}.sol"
+                for part in ("Ledger", "Balances", "Terms", "Starts", "Recounts", "Payouts")
+            ),
+            "fees/AtCostVault.sol",
+            "interfaces/IAtCostVault.sol",
+            "interfaces/IFeeCredits.sol",
+        ),
+    ),
     Section("FeeVault", ("interfaces/IFeeVault.sol", "interfaces/IFeeCredits.sol")),
     Section("StreamFeeVault", ("interfaces/IStreamMeter.sol", "interfaces/IFeeVault.sol"), "FeeVault"),
     Section("StreamMeter", ("interfaces/IStreamMeter.sol",)),

@@ -98,6 +98,7 @@ REASONS = {
     "RefundNotDue": Reason.DEADLINE_NOT_PASSED,
     "PayoutNotDue": Reason.NOT_DUE,
     "PoolTooSmall": Reason.NOT_DUE,
+    "OtherPage": Reason.ALREADY_DECIDED,
     "ReportNotOpen": Reason.ALREADY_DECIDED,
     "NothingReleased": Reason.ALREADY_DECIDED,
     # The stream meter

@@ -62,7 +62,7 @@ BOUNDS = {
     "report delivery, storage refunds": Bound("GasDeposits.deliverReport", 1_400),
 }
 REJECT_PADDING = {"stream renewal", "stream renewal, after the payout"}
-CALLED_BY_DELIVERIES = "VaultBalances.payGas"
+PART_OF_A_MEASURED_CALL = {"VaultBalances.payGas", "WorkflowStateMachine.submitPhaseResult"}
 OF_EARLIER_VAULTS = {
     "FeeCredits.payGas",
     "FeeVault.settle",
@@ -89,7 +89,7 @@ def most_lost(bound: Bound, form: Form, loss: Loss) -> int:
 
 def test_every_reimbursing_function_is_measured() -> None:
     measured = {bound.function for bound in BOUNDS.values()}
-    assert find_reimbursing_functions() == {*measured, CALLED_BY_DELIVERIES, *OF_EARLIER_VAULTS}
+    assert find_reimbursing_functions() == {*measured, *PART_OF_A_MEASURED_CALL, *OF_EARLIER_VAULTS}
 
 
 @pytest.mark.processes

@@ -1,14 +1,13 @@
 """Every contract function that reimburses gas has a Foundry test which sends it inflated calls."""
 
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
-from pathlib import Path
 
-CONTRACTS = Path(__file__).parents[2] / "contracts"
-PRICING = re.compile(r"GasPrices\.refunded\(|IFeeCredits\.payGas|vault\.settle(Signers)?\(")
-"""Code that prices a reimbursement, or has the fee vault do so."""
+from reimbursing_functions import CONTRACTS, find_reimbursing_functions
+
 PAID_THROUGH = {
+    "AtCostVault_settle": "WorkflowStateMachine_submitPhaseResult",
+    "AtCostVault_settleSigners": "WorkflowStateMachine_submitPhaseResult",
+    "VaultBalances_payGas": "Deliveries_deliver",
     "FeeVault_settle": "WorkflowStateMachine_submitPhaseResult",
     "FeeVault_settleSigners": "WorkflowStateMachine_submitPhaseResult",
     "FeeCredits_payGas": "Deliveries_deliver",
@@ -16,60 +15,17 @@ PAID_THROUGH = {
 """The functions that pay for gas which a trusted contract has measured, each with the function that measures it."""
 
 
-@dataclass(frozen=True)
-class Function:
-    """A function or modifier. `text` is everything after its name."""
-
-    contract: str
-    name: str
-    text: str
-
-    @property
-    def is_entry_point(self) -> bool:
-        return re.search(r"\b(external|public)\b", self.text.partition("{")[0]) is not None
-
-
-def read_contracts() -> Iterator[tuple[str, set[str], list[Function]]]:
-    """Yield each contract or library with the contracts that it may use and its functions, relying on `forge fmt`."""
-    for path in (CONTRACTS / "src").rglob("*.sol"):
-        source = re.sub(r"//.*", "", path.read_text("utf-8"))
-        for name, body in re.findall(
-            r"^(?:abstract )?(?:contract|library) (\w+)(.*?)^}", source, re.MULTILINE | re.DOTALL
-        ):
-            parts = re.split(r"^    (?:function|modifier) (\w+)", body, flags=re.MULTILINE)
-            functions = [Function(name, *pair) for pair in zip(parts[1::2], parts[2::2], strict=True)]
-            bases, libraries = re.findall(r"\w+", body.partition("{")[0]), re.findall(r"(\w+)\.", body)
-            yield name, {*bases, *libraries}, functions
-
-
-def find_reimbursing_functions() -> set[str]:
-    """Return the entry points that reach `PRICING` through their own contract, its bases and its libraries."""
-    contracts = list(read_contracts())
-    uses = {name: {name} | used for name, used, _ in contracts}
-    for _ in contracts:
-        uses = {name: used.union(*(uses.get(other, ()) for other in used)) for name, used in uses.items()}
-    functions = [function for _, _, defined in contracts for function in defined]
-    found = {function for function in functions if PRICING.search(function.text)}
-    pending = list(found)
-    while pending:
-        callee = pending.pop()
-        if callee.is_entry_point:
-            continue
-        for caller in functions:
-            is_candidate = caller not in found and callee.contract in uses[caller.contract]
-            if is_candidate and re.search(rf"\b{callee.name}\(", caller.text):
-                found.add(caller)
-                pending.append(caller)
-    return {f"{function.contract}_{function.name}" for function in found if function.is_entry_point}
-
-
 def test_every_reimbursing_function_is_tested_with_inflated_calls() -> None:
     source = (CONTRACTS / "test" / "unit" / "Reimbursements.t.sol").read_text("utf-8")
     tested = set(re.findall(r"function test_(\w+)_paysForNothingAdded\(", source))
-    assert {PAID_THROUGH.get(name, name) for name in find_reimbursing_functions()} == tested
+    found = {name.replace(".", "_") for name in find_reimbursing_functions()}
+    assert {PAID_THROUGH.get(name, name) for name in found} == tested
 
 
 def test_only_the_capped_price_reads_the_callers_gas_price() -> None:
     sources = (CONTRACTS / "src").rglob("*.sol")
-    readers = [path.name for path in sources if re.search(r"\bgasprice\b", path.read_text("utf-8"))]
+    # A comparison with zero only recognizes a simulation.
+    readers = [
+        path.name for path in sources if re.search(r"\bgasprice\b(?! == 0\))", path.read_text("utf-8"))
+    ]
     assert readers == ["GasPrices.sol"]

@@ -5,6 +5,7 @@ import {Deliveries} from "../../src/Deliveries.sol";
 import {FeeVault} from "../../src/FeeVault.sol";
 import {GasDeposits} from "../../src/GasDeposits.sol";
 import {Renewals} from "../../src/Renewals.sol";
+import {IAtCostVault as AtCost} from "../../src/interfaces/IAtCostVault.sol";
 import {IBN254CertificateVerifierTypes as Verifier} from "../../src/interfaces/IBN254CertificateVerifier.sol";
 import {IFeeVault, IFeeVaultTypes} from "../../src/interfaces/IFeeVault.sol";
 import {IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
@@ -18,6 +19,7 @@ import {EventSchedule} from "../../src/schedules/EventSchedule.sol";
 import {RenewalAccount} from "../../src/schedules/RenewalAccount.sol";
 import {ScheduleAccount} from "../../src/schedules/ScheduleAccount.sol";
 import {TimedSchedule} from "../../src/schedules/TimedSchedule.sol";
+import {AtCostVaults} from "../support/AtCostVaults.sol";
 import {NotingConsumer} from "../support/Consumers.sol";
 import {MeteredStreams} from "../support/MeteredStreams.sol";
 import {Reported} from "../support/Reported.sol";
@@ -95,7 +97,7 @@ abstract contract Inflating is Test {
     }
 
     function _wealthOf(address account) private view returns (uint256) {
-        return crediting == address(0) ? account.balance : IFeeVault(crediting).creditOf(address(0), account);
+        return account.balance + (crediting == address(0) ? 0 : IFeeVault(crediting).creditOf(address(0), account));
     }
 
     function _withGap(bytes memory data, uint256 headWords, uint256 offsets) private pure returns (bytes memory moved) {
@@ -381,5 +383,57 @@ contract ReportReimbursementsTest is Reported, Inflating {
             deposits.deliverReport(address(remote), report, forms[i]);
         }
         deposits.deliverReport(address(remote), report, certificate);
+    }
+}
+
+contract AtCostReimbursementsTest is AtCostVaults, Inflating {
+    function setUp() public {
+        setUpAtCost();
+        crediting = address(atCost);
+    }
+
+    function test_VaultRecounts_timeOut_paysForNothingAdded() external {
+        bytes32 id = fromBalance(action);
+        skip(TIMEOUT + 1);
+        assertPaysForNothingAdded(listed[0], address(atCost), abi.encodeCall(recounts.timeOut, (id, 0)), 2, 0);
+    }
+
+    function test_VaultRecounts_recount_paysForNothingAdded() external {
+        Meter.StreamId memory id = _cancelledStream();
+        bytes memory call = abi.encodeCall(recounts.recount, (id, lastTick(id, 30, 28)));
+        assertPaysForNothingAdded(listed[0], address(atCost), call, 4, 1 << 3);
+    }
+
+    function test_VaultRecounts_refund_paysForNothingAdded() external {
+        bytes32 id = _cancelledStream().executionId;
+        skip(WINDOW);
+        assertPaysForNothingAdded(listed[0], address(atCost), abi.encodeCall(recounts.refund, (id)), 1, 0);
+    }
+
+    function test_VaultPayouts_payOut_paysForNothingAdded() external {
+        bytes memory call = abi.encodeCall(payouts.payOut, (tables[0], _duePage()));
+        assertPaysForNothingAdded(listed[0], address(atCost), call, 5, 1 << 4);
+    }
+
+    function test_VaultPayouts_forfeit_paysForNothingAdded() external {
+        AtCost.Page memory page = _duePage();
+        page.missedBps = new uint16[](MEMBERS);
+        page.missedBps[0] = 10_000;
+        AtCost.AbsenceReport memory report = payOutBy(listed[1], tables[0], page);
+        vm.warp(report.until);
+        assertPaysForNothingAdded(listed[0], address(atCost), abi.encodeCall(payouts.forfeit, (report)), 1, 1);
+    }
+
+    function _cancelledStream() private returns (Meter.StreamId memory id) {
+        id = Meter.StreamId(fromBalance(watch), 0, 1);
+        skip(295);
+        cancel(id.executionId);
+    }
+
+    function _duePage() private returns (AtCost.Page memory) {
+        resultBy(listed[0], fromBalance(action), 0);
+        resultBy(listed[1], fromBalance(action), 0);
+        skip(7 days);
+        return pageOf(tables[0]);
     }
 }

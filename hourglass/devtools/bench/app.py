@@ -342,7 +342,7 @@ def gas(
         months = _run_benchmark("Playing a month of each template", monthly.measure(round(gas_price * 10**9)))
         for gwei in monthly.BASE_FEES_GWEI:
             by_base_fee += _run_benchmark(
-                f"Playing them at a base fee of {gwei:g} gwei", monthly.measure_range(gwei)
+                f"Playing them at a base fee of {gwei} gwei", monthly.measure_range(gwei)
             )
     if output is Format.json:
         for month in months:

@@ -13,16 +13,16 @@ ROWS = [line.strip("| ").split(" | ") for line in PAGE.splitlines() if line.star
 
 def test_the_fees_are_those_of_a_new_avs_file() -> None:
     stated = {row[0].strip("`"): row[1] for row in ROWS if len(row) == 2}
-    assert stated == {name: str(value) for name, value in DEFAULT_FEES.items()}
+    assert stated == {name: str(value).lower() for name, value in DEFAULT_FEES.items()}
 
 
 @pytest.mark.parametrize("template", [scenario.template for scenario in SCENARIOS])
 def test_the_author_pays_what_the_others_get(template: str) -> None:
     months = [[float(cell) for cell in row[1:]] for row in ROWS if row[0] == f"`{template}`"]
     assert len(months) == 2
-    for author, operators, aggregators, avs, gas in months:
-        assert author + operators + aggregators + avs + gas == pytest.approx(0, abs=0.001)
-        assert aggregators > 0
+    for author, operators, aggregators, avs, gas, unpaid in months:
+        assert author + operators + aggregators + avs + gas + unpaid == pytest.approx(0, abs=0.001)
+        assert min(operators, aggregators, avs) > 0
 
 
 @pytest.mark.parametrize("template", ["keeper", "price-oracle"])
@@ -31,4 +31,4 @@ def test_the_readme_rounds_the_figures_of_this_page(template: str) -> None:
     rows = [line.strip("| ").split(" | ") for line in readme.splitlines()]
     quoted = [row[2:] for row in rows if row[0] == f"`{template}`"]
     months = [row for row in ROWS if row[0] == f"`{template}`"]
-    assert quoted == [[f"{float(gas):.2f}", f"{-float(author):.2f}"] for _, author, *_, gas in months]
+    assert quoted == [[f"{float(gas):.2f}", f"{-float(author):.2f}"] for _, author, *_, gas, _ in months]
