@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from guides import blocks, uncomment_funding
 
-from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES
+from hourglass.chain.fees.measured_gas import SPONSORED_START
+from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
 from hourglass.cli.workflow.funding_forecast import review_funding
 from hourglass.errors import ConfigError
 from hourglass.operations.feeds.unguarded import is_unguarded_consumer
@@ -151,3 +152,22 @@ def test_the_suggested_funding_is_valid_once_uncommented(template: str, tmp_path
         assert list(review.findings()) == []
         assert review.advised_per_day <= funding.per_day
         assert found.days(review.balance, 1) > 50
+
+
+@pytest.mark.parametrize("template", ["fraud-desk", "governance"])
+@pytest.mark.parametrize("storage", [STANDARD_PRICES, AMSTERDAM])
+def test_the_default_limit_for_events_allows_a_busy_day_and_leaves_most_of_the_funding(
+    template: str, storage: StoragePrices, tmp_path: Path
+) -> None:
+    write_project(folder := tmp_path / "my-service", template)
+    file = folder / "hourglass.yaml"
+    file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
+    funding, tariff = load_project(folder).funding, replace(ASSUMED_TARIFF, storage=storage)
+    services = [Service.of(load_workflow(str(TEMPLATES / template / "workflow.py")))]
+    assert forecast(services, tariff, 100 * 10**9, 2 * 10**9).events_per_day == 1
+    found = forecast(services, tariff, ASSUMED_BASE_FEE_WEI)
+    actions = found.actions_per_day(funding.per_day)
+    assert actions == found.events_per_day > 100
+    # An action includes a start without a payload.
+    rest_wei = found.action - SPONSORED_START.gas_at_prices(storage) * ASSUMED_BASE_FEE_WEI
+    assert actions * (found.event_start + rest_wei) < min(funding.deposit, funding.per_day) / 2

@@ -9,7 +9,12 @@ from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.client import ScheduleView
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
-from hourglass.extensions.schedules.contracts.status import describe_schedule, is_active, is_deposit_low
+from hourglass.extensions.schedules.contracts.status import (
+    describe_schedule,
+    format_ether,
+    is_active,
+    is_deposit_low,
+)
 from hourglass.extensions.schedules.contracts.status_reader import ScheduleReport
 from hourglass.reasons import Reason
 from hourglass.workflow.schedules import UNLIMITED_RUNS
@@ -61,7 +66,8 @@ def schedule_details(inquiry: ScheduleReport, timed: ScheduleView | None) -> dic
     """Format a schedule's details for `hourglass schedule show`. `timed` is None for an event-driven schedule."""
     overview, fields = inquiry.stands, schedule_row(inquiry.stands) | {"owner": str(inquiry.stands.owner)}
     if overview.limits is not None:
-        per_day = ETHER.format_amount(overview.limits.per_day_wei)
+        show = ETHER.format_amount if overview.sponsor is None else format_ether
+        per_day = show(overview.limits.per_day_wei)
         spent = ETHER.format_amount(overview.spent_today_wei)
         is_limiting = overview.sponsor is None or overview.limits.per_day_wei < overview.sponsor.budget
         fields["spent today"] = f"{spent} of {per_day}" if is_limiting else spent

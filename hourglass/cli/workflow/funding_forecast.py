@@ -23,6 +23,8 @@ def review_funding(
     shares, _ = find_shares(funding, needs, chain_id)
     if not shares.balance:
         return None
+    if funding.schedules is not None and funding.schedules.per_day is not None:
+        found = replace(found, event_limits=(funding.schedules.per_day,) * len(found.event_limits))
     review = FundingReview(found, is_split=bool(shares.gas))
     if (declared := split_funding(funding, needs, chain_id).balance) is not None:
         review = replace(review, balance=declared.deposit, budget=declared.per_day)

@@ -31,6 +31,8 @@ class BalancePlanner:
     budget: Budget
     later: list[Step] = field(default_factory=list)
     """The steps that need the sponsorship."""
+    event_limits: list[int] = field(default_factory=list)
+    """The daily limits that the declared event schedules will have."""
     _first_step: int = field(init=False)
     _spenders: list[tuple[str, Callable[[], Address | None]]] = field(default_factory=list)
     _has_schedules: bool = False
@@ -99,7 +101,8 @@ class BalancePlanner:
             plan.steps.append(Step(self.payer.chain.chain_id, text, self._sponsor))
         plan.steps += self.later
         if pays_executions:
-            plan.funding = replace(review, balance=account.balance + wei, budget=per_day)
+            found = replace(review.forecast, event_limits=tuple(self.event_limits))
+            plan.funding = replace(review, forecast=found, balance=account.balance + wei, budget=per_day)
 
     def _choose_budget(self, current: int, advised: int, is_new: bool) -> int:
         """Return the budget. It is never lowered, because the account's other projects may need it."""

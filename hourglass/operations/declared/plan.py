@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import format_gwei
+from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS
+from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.creating import CreatedSchedule
 from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
@@ -77,4 +79,6 @@ def describe_limits(per_day_wei: int, max_gas_price_wei: int) -> str:
     """Return an account's spending limits with their units."""
     if per_day_wei == NO_DAILY_LIMIT:
         return f"for gas at up to {format_gwei(max_gas_price_wei)}, within the balance's budget"
+    if per_day_wei in EVENT_LIMITS:
+        return f"{format_ether(per_day_wei)} a day for the gas of its starts, at up to {format_gwei(max_gas_price_wei)}"
     return f"{ETHER.format_amount(per_day_wei)} a day at up to {format_gwei(max_gas_price_wei)}"

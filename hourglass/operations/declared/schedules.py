@@ -8,7 +8,7 @@ from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS, EVENT_LIMITS
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import is_active
@@ -34,7 +34,11 @@ from hourglass.operations.schedules.funding import (
     quote_ether_fee,
 )
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
-from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT, is_meant_for_sponsorship
+from hourglass.operations.schedules.sponsoring import (
+    NO_DAILY_LIMIT,
+    is_meant_for_sponsorship,
+    read_event_limit,
+)
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
@@ -71,15 +75,17 @@ def _plan_limits(
     account: Address,
     current: SpendingLimits,
     budget: Budget,
-    becomes_sponsored: bool = False,
-) -> None:
+    default_wei: int | None,
+) -> SpendingLimits:
+    """Return the limits that the account will have. `default_wei` replaces a daily limit that is not declared."""
     wanted = _with_budget(
-        replace(current, per_day_wei=NO_DAILY_LIMIT) if becomes_sponsored else current, budget
+        current if default_wei is None else replace(current, per_day_wei=default_wei), budget
     )
     if wanted != current:
         call = EvmSchedules.build_owner_call(account, "setLimits", wanted.as_tuple())
         text = f"Let {label} {account} pay {_describe(wanted)}, instead of {_describe(current)}."
         plan.steps.append(Step(payer.chain.chain_id, text, lambda: payer.send(call)))
+    return wanted
 
 
 async def plan_renewals(
@@ -107,7 +113,8 @@ async def plan_renewals(
         is_stopped = account.is_paused or not account.limits.runs or not account.is_trusted
         if account.obstacle and (balance is None or is_stopped):
             plan.notes.append(f"! The renewal account {address} {account.obstacle}.")
-        _plan_limits(plan, payer, label, address, account.limits, budget, becomes_sponsored)
+        default_wei = NO_DAILY_LIMIT if becomes_sponsored else None
+        _plan_limits(plan, payer, label, address, account.limits, budget, default_wei)
         return
     # A disabled table affects all streams on the same day.
     limits = _initial_limits(payer, budget, budget.deposit if balance is None else NO_DAILY_LIMIT)
@@ -214,6 +221,10 @@ class SchedulePlanner:
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei))
             if self.balance is not None:
                 self.balance.add_new(f"the new schedule of {name}", lambda: address)
+                if not rule.times:
+                    self.balance.event_limits.append(
+                        (await creator.fit_limits(self.version, None)).per_day_wei
+                    )
         elif await self._review(existing):
             plan.steps.append(Step(chain_id, f"Trust the schedule {address} to start {name}.", create))
         if self.balance is not None:
@@ -320,15 +331,29 @@ class SchedulePlanner:
             plan.note_shortfall(f"Schedule {address}", overview.balance_wei, self.budget.deposit, command)
         becomes_sponsored = self.balance is not None and await _add_to_balance(self.balance, overview)
         if overview.limits is not None and overview.limits.runs:
-            _plan_limits(
-                plan, account, "the schedule", address, overview.limits, self.budget, becomes_sponsored
+            default_wei = await self._find_new_default(overview, overview.limits, becomes_sponsored)
+            limits = _plan_limits(
+                plan, account, "the schedule", address, overview.limits, self.budget, default_wei
             )
+            if self.balance is not None and overview.is_for_events:
+                self.balance.event_limits.append(limits.per_day_wei)
         deliveries = await open_deliveries(account.chain, account.network.chain)
         return (
             is_active(overview)
             and deliveries is not None
             and not await deliveries.is_sponsored_starter(account.address, address)
         )
+
+    async def _find_new_default(
+        self, overview: ScheduleOverview, limits: SpendingLimits, becomes_sponsored: bool
+    ) -> int | None:
+        """Return the default daily limit that an existing schedule gets, or None if it keeps its limit."""
+        if not overview.is_for_events:
+            return NO_DAILY_LIMIT if becomes_sponsored else None
+        if self.balance is not None and limits.per_day_wei in EVENT_LIMITS:
+            # A fork makes starts dearer. A failed probe reports the earlier prices, and must not lower the limit.
+            return max(limits.per_day_wei, await read_event_limit(self.account.chain))
+        return await read_event_limit(self.account.chain) if becomes_sponsored else None
 
     async def _needs_first_start(self, timed: Schedule, existing: ScheduleOverview | None) -> bool:
         """Return True if a stream would otherwise wait for its schedule's first occurrence.

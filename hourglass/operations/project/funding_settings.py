@@ -47,7 +47,8 @@ class Budget(StrictModel):
     """
     per_day: Wei | None = None
     """The most that the account pays per day (UTC). Initially a tenth of the deposit, or all of it for renewals. A
-    schedule gets at least enough for a busy day.
+    schedule gets at least enough for a busy day. If the balance pays for a schedule, this counts only the gas of its
+    starts, and only an event schedule has a default.
     """
     max_gas_price: GasPrice | None = None
     """The highest gas price that the account pays, such as 20 gwei. The initial value is that of the account's command.

@@ -14,6 +14,8 @@ from hourglass.chain.transactions.pricing import (
     refunded_tip,
 )
 from hourglass.common.amounts import WEI_PER_GWEI
+from hourglass.extensions.schedules.contracts.budget import default_event_limit
+from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
 from hourglass.operations.review.monthly_costs import (
     MONTH_DAYS,
     Cost,
@@ -81,6 +83,18 @@ class Forecast:
     """The gas deposit's spending on the heartbeats of the source chain's feeds."""
     feed_update: int = 0
     feed_advised_budget: int = 0
+    event_limits: tuple[int, ...] = ()
+    """The event schedules' own daily limits."""
+    event_start: int = 0
+    """What a start counts against such a limit."""
+    acts_only_on_events: bool = False
+
+    @property
+    def events_per_day(self) -> int | None:
+        """The starts that the event schedules' own limits allow in a day, or None if nothing limits them."""
+        if not self.event_limits or not self.event_start:
+            return None
+        return sum(limit // self.event_start for limit in self.event_limits)
 
     def actions_per_day(self, budget: int) -> int | None:
         """Return the actions that a budget allows in a day, or None if the services have no actions."""
@@ -89,7 +103,8 @@ class Forecast:
         if budget < self.least_budget:
             return 0
         # The last action needs only its start to pass, but the watcher's next start must pass too.
-        return max(0, budget - self.idle_day - self.headroom) // self.action
+        actions, events = max(0, budget - self.idle_day - self.headroom) // self.action, self.events_per_day
+        return min(actions, events) if self.acts_only_on_events and events is not None else actions
 
     def days(self, balance: int, actions_per_day: float = 0) -> int | None:
         """Return the days until a start fails for lack of ether, or None if nothing is spent."""
@@ -137,6 +152,9 @@ def forecast(
         heartbeats_gas * now.gas_price,
         max(load.action.feed_gas for load in loads) * now.gas_price,
         _round_up(round(feed_budget * ADVICE_MARGIN)),
+        (default_event_limit(tariff.storage),) * sum(service.event_schedules for service in services),
+        EVENT_START.gas_at_prices(tariff.storage) * now.gas_price,
+        all(service.event_schedules and not service.schedules for service in services),
     )
 
 

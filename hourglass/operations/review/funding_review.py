@@ -60,9 +60,20 @@ class FundingReview:
                 f"≈ {_format(found.feed_update)} for each further update of a feed."
             )
         advice = f"The advised daily budget is {_format(self.advised_per_day)}."
-        if (actions := found.actions_per_day(self._budget)) is not None:
+        actions = replace(found, event_limits=()).actions_per_day(self._budget)
+        if actions is not None:
             advice += f" A budget of {_format(self._budget)} allows about {_count(actions, 'action')} a day."
         lines.append(advice)
+        if (events := found.events_per_day) is not None and actions is not None and events < actions:
+            lines.append(
+                f"The event schedules' own limits allow only about {_count(events, 'action')} a day. To change them, "
+                "set `funding.schedules.per_day`, or run `hourglass schedule limit`."
+            )
+        elif events is not None:
+            lines.append(
+                "The event schedules' own limits let events use the whole budget. To prevent that, set a lower "
+                "`funding.schedules.per_day`, or run `hourglass schedule limit`."
+            )
         if self.balance is not None:
             idle, acting = found.days(self.balance), found.days(self.balance, 1)
             spans = [] if idle is None else [f"{_count(idle, 'day')}{' if idle' if found.action else ''}"]

@@ -45,6 +45,7 @@ from hourglass.operations.schedules.sponsoring import (
     find_budgeted_vault,
     is_meant_for_sponsorship,
     lacks_allowance,
+    read_event_limit,
     sponsor,
 )
 from hourglass.operations.schedules.upstream import choose_upstream_trust, find_overlapping_schedules
@@ -234,7 +235,10 @@ class ScheduleCreator:
         await sponsor(account, vault, spenders)
         service = Service(definition, starts.times, len(starts.events) + len(starts.results))
         payer = await vault.account(account.address)
-        review = FundingReview(await forecast_on_network(vault, [service]), payer.balance, payer.budget)
+        limits = [each.overview.limits for each in created if each.overview.is_for_events]
+        found = await forecast_on_network(vault, [service])
+        found = replace(found, event_limits=tuple(each.per_day_wei for each in limits if each is not None))
+        review = FundingReview(found, payer.balance, payer.budget)
         for line in (*review.lines(), *(f"! {finding.text}" for finding in review.findings())):
             account.progress.note(line)
 
@@ -245,6 +249,8 @@ class ScheduleCreator:
     async def fit_limits(self, workflow: RegisteredWorkflow, timing: Schedule | None) -> SpendingLimits:
         """Return one schedule's limits, with a default that covers a busy day. `timing` is None for events."""
         chain, initiator = self.account.chain, self.account.address
+        if timing is None and self.limits.per_day_wei == NO_DAILY_LIMIT:
+            return replace(self.limits, per_day_wei=await read_event_limit(chain))
         is_monitor = timing is not None and any(map(alarm_plan_of, workflow.definition.phases))
         if not self.has_default_limit or (not is_monitor and await FeeVault.find(chain) is None):
             return self.limits
@@ -452,7 +458,7 @@ class ScheduleCreator:
             if is_active(overview) and (overview.can_pay or is_meant_for_sponsorship(overview.limits))
         ]
         idle = [overview for overview in reversed(owned) if self.is_declared and overview not in active]
-        return *active, *idle
+        return *active, *sorted(idle, key=lambda overview: not is_active(overview))
 
     async def _find_identical_schedule(
         self, wanted: Schedule, call: CallContract, known: Sequence[ScheduleOverview]
@@ -490,12 +496,13 @@ def note_daily_limits(payer: Payer, schedules: Sequence[CreatedSchedule]) -> Non
     """Report the daily limit of each new schedule, in ether and in starts."""
     for each in schedules:
         limits = each.overview.limits
-        if each.is_new and limits is not None and not is_meant_for_sponsorship(limits):
+        if each.is_new and limits is not None and limits.per_day_wei != NO_DAILY_LIMIT:
             starts = each.overview.starts_per_day
             allowance = "" if starts is None else f", which allows {describe_allowance(starts)}"
+            purpose = " on the gas of its starts" if is_meant_for_sponsorship(limits) else ""
             payer.progress.note(
-                f"Schedule {each.address} may spend {format_ether(limits.per_day_wei)} a day{allowance}. To change "
-                f"that, run `hourglass schedule limit {each.address} --per-day ETHER`."
+                f"Schedule {each.address} may spend {format_ether(limits.per_day_wei)} a day{purpose}{allowance}. To "
+                f"change that, run `hourglass schedule limit {each.address} --per-day ETHER`."
             )
 
 

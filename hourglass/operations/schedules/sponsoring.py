@@ -7,14 +7,16 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.code_identity import creates
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS, default_event_limit
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address
 
 NO_DAILY_LIMIT = 2**96 - 1
-"""The daily limit of a sponsored account. Its owner's budget limits it instead."""
+"""The daily limit of a sponsored timed schedule or renewal account. Its owner's budget limits it instead."""
 LAST_RELEASE_WITHOUT_SPONSORSHIP = "2766dd98"
 """Release 0.7.0."""
 FACTORIES = "Schedules", "Renewals"
@@ -30,7 +32,15 @@ EARLIER_SCHEDULES_NOTE = (
 
 def is_meant_for_sponsorship(limits: SpendingLimits | None) -> bool:
     """Return True for the limits of an account that was set up to have no deposit of its own."""
-    return limits is not None and limits.per_day_wei == NO_DAILY_LIMIT
+    return limits is not None and limits.per_day_wei in (NO_DAILY_LIMIT, *EVENT_LIMITS)
+
+
+async def read_event_limit(chain: EvmChain) -> int:
+    """Return a sponsored event schedule's default daily limit.
+
+    It needs one, because a listed aggregator, or anyone who can emit the event, decides how often it starts.
+    """
+    return default_event_limit(await read_storage_prices_or_default(chain.rpc))
 
 
 async def can_be_sponsored(chain: EvmChain, account: Address) -> bool:

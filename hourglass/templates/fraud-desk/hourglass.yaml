@@ -22,7 +22,7 @@ stand_ins:
 # On a real network, uncomment `funding`. `hourglass release publish` pays the deposit once, and `hourglass fees deposit` tops it up.
 # Gas is charged at cost, and the rest stays yours. `hourglass workflow validate` says how long the deposit lasts.
 # funding:
-#   deposit: 1 ether
+#   deposit: 1.5 ether
 #   per_day: 1.5 ether # a limit that allows for a busy day, or for gas at 100 gwei
 
 dev:

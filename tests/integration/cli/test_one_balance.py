@@ -16,12 +16,14 @@ from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
+from hourglass.operations.schedules import sponsoring
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
@@ -289,6 +291,56 @@ async def test_the_schedule_commands_use_the_balance_without_a_project_file(auth
     assert (await user.ask("schedule", "renewals", "--deposit", "0.5"))["deposit"] == "1.5 ETH"
     account, sponsored = await standing(author, author.account.address, row["schedule"], renewals["account"])
     assert (account.balance, sponsored) == (3 * ETHER // 2, [True, True])
+
+
+def declare_listener(author: Author, **funding: Any) -> None:
+    declare_keeper(author, per_day="1.5 ether", **funding)
+    emitter = author.user.settings["chain"]["state_machine"]
+    author.source = author.source.replace('every("1m")', f'on_event("{emitter}", "Pinged(uint256)")')
+
+
+async def own_limit(author: Author, schedule: str) -> str:
+    return str((await author.user.ask("schedule", "show", schedule))["spent today"]).partition(" of ")[2]
+
+
+async def test_a_sponsored_event_schedule_has_a_limit_of_its_own(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await install_vault(author)
+    declare_listener(author)
+    author.write()
+    author.stops_after = ("create", "createForEvents")
+    async with connect(author) as payer:
+        with pytest.raises(Interrupted):
+            await publish_project(payer, author.folder, SwitchOptions(force=True), mirrors=[author.mirror])
+    author.stops_after = ()
+    answer = await author.publish()
+    assert author.sent == ["setStarter", "sponsor"]
+    schedule = answer["schedules"][0]["schedule"]
+    assert await own_limit(author, schedule) == "0.09 ETH"
+    await author.publish()
+    assert author.sent == []
+
+    monkeypatch.setattr(sponsoring, "read_storage_prices_or_default", AsyncMock(return_value=AMSTERDAM))
+    await author.publish()
+    assert (author.sent, await own_limit(author, schedule)) == (["setLimits"], "0.31 ETH")
+    (again,) = await author.user.ask("schedule", "create", "w.py:ticker", "--again")
+    assert await own_limit(author, again["schedule"]) == "0.31 ETH"
+    await said(author, "schedule", "delete", again["schedule"])
+
+    declare_listener(author, schedules={"per_day": "1 gwei"})
+    assert (await author.publish())["forecast"]["actions per day"] == 0
+    shown = await author.user.ask("schedule", "show", schedule)
+    assert "its own daily limit" in shown["why"]
+    assert f"schedule limit {schedule} --per-day" in shown["to do"]
+
+    declare_listener(author)
+    await author.publish()
+    assert author.sent == []
+    async with connect(author) as payer:  # A new vault knows no sponsorships either.
+        await sponsoring.end_sponsorship(payer, Address.parse(schedule))
+    await author.publish()
+    assert await own_limit(author, schedule) == "0.31 ETH"
 
 
 async def test_a_safe_funds_and_starts_a_stream_in_one_batch(author: Author) -> None:

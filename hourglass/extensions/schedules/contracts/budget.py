@@ -11,7 +11,9 @@ from math import ceil
 
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.terms import MARGIN_GAS, Terms
+from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
 from hourglass.extensions.fees.earlier.meter import StreamRate
+from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
 from hourglass.workflow.alarms import most_actions
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules import (
@@ -47,6 +49,12 @@ RESULT_GAS_RATIO = 1.1
 DELIVERY_GAS = 250_000
 LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
 """`VaultStarts.RESULT_GAS` and `START_GAS`. A balance must cover them at up to twice the gas price."""
+EVENT_LIMITS = {9 * 10**16 + 1: STANDARD_PRICES, 31 * 10**16 + 1: AMSTERDAM}
+"""The default daily limits of a sponsored event schedule. Each pays for one `EVENT_START` at 100 gwei.
+
+The limit counts only starts, which are a smaller part of an execution where storage is cheap. With the higher limit,
+events could spend over an ether a day there. The odd wei tells these limits from those of schedules with deposits.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,6 +179,17 @@ def default_daily_limit(
     starts = max(starts, _persistent_alarm_starts(definition, timing))
     gas_wei = START_GAS * gas_price_wei
     return max(deposit_wei // DEFAULT_DEPOSIT_DAYS, starts * (fee_wei + gas_wei) + GAS_SPIKE_FACTOR * gas_wei)
+
+
+def default_event_limit(storage: StoragePrices) -> int:
+    """Return the daily limit in wei for a sponsored event schedule whose owner has chosen none."""
+    return max(EVENT_LIMITS) if storage.is_metered_separately else min(EVENT_LIMITS)
+
+
+def counted_start_wei(usage: Usage) -> int:
+    """Return the estimated amount that a start counts against a sponsored schedule's own limit."""
+    storage = EVENT_LIMITS.get(usage.per_day_wei)
+    return (START_GAS if storage is None else EVENT_START.gas_at_prices(storage)) * usage.gas_price_wei
 
 
 def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, funding: Funding) -> int | None:

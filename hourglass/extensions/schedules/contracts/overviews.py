@@ -12,6 +12,7 @@ from hourglass.extensions.schedules.contracts.budget import (
     Demand,
     Funding,
     Usage,
+    counted_start_wei,
     estimate_demand,
     forecast_balance,
     forecast_depletion,
@@ -110,7 +111,7 @@ def _apply_sponsored_funding(
     has_ended = is_later and sponsor.spent_today and funding.obstacle.startswith("BudgetSpent")
     funding = replace(funding, sponsor=sponsor)
     demand, start_wei = estimate_demand(usage, funding), funding.kept_wei(usage.gas_price_wei)
-    starts = usage.per_day_wei // max(1, START_GAS * usage.gas_price_wei)
+    starts = usage.per_day_wei // max(1, counted_start_wei(usage))
     overview = replace(
         overview,
         demand=demand,

@@ -9,6 +9,7 @@ from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import format_gwei
 from hourglass.common.timestamps import MAX_TIMESTAMP
+from hourglass.extensions.schedules.contracts.budget import counted_start_wei
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.reasons import Reason
 
@@ -134,7 +135,7 @@ def _describe_state(
         return ScheduleStatus(ended, Reason.NOT_DUE, left if schedule.balance_wei else "")
     if not refusal and not schedule.is_registered:
         refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
-    if refusal := refusal or schedule.obstacle:
+    if refusal := refusal or schedule.obstacle or (_foresee_own_limit(schedule) if due is None else ""):
         found = explain_contract_error(refusal, schedule)
         problem = "cannot start executions" if due is None else f"has not started {due}"
         return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
@@ -183,6 +184,14 @@ def _describe_state(
         )
         return ScheduleStatus(f"{waiting_sentence}. {later}", Reason.SCHEDULE_UNPAID, RECREATE_ADVICE)
     return ScheduleStatus(f"{waiting_sentence}.")
+
+
+def _foresee_own_limit(schedule: ScheduleOverview) -> str:
+    """Return the error with which a sponsored schedule's own limit would reject its next event, or ""."""
+    if schedule.sponsor is None or not schedule.is_for_events or (usage := schedule.usage) is None:
+        return ""
+    wanted = schedule.spent_today_wei + counted_start_wei(usage)
+    return f"DailyLimitReached({usage.per_day_wei}, {wanted})" if wanted > usage.per_day_wei else ""
 
 
 def _describe_missed_occurrence(
@@ -249,8 +258,9 @@ def explain_contract_error(refusal: str, schedule: ScheduleOverview) -> Schedule
                 BUDGET_ADVICE,
             )
         case "DailyLimitReached", [maximum, wanted]:
+            own = "daily limit" if schedule.sponsor is None else "own daily limit for the gas of its starts"
             return ScheduleStatus(
-                f"its daily limit is {format_ether(int(maximum))}, and another start would raise today's spending to "
+                f"its {own} is {format_ether(int(maximum))}, and another start would raise today's spending to "
                 f"{format_ether(int(wanted))}",
                 Reason.SCHEDULE_UNPAID,
                 f"The schedule resumes tomorrow (UTC). To raise the limit, run {limit} --per-day …`.",

@@ -9,8 +9,13 @@ from released_schedules import deployed_beside
 from shared_chain import SharedChain, evm
 
 from hourglass.chain.builds import Build
+from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import load_contract
+from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.errors import name_obstacle
+from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
     SpendingLimits,
@@ -19,11 +24,13 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.status import ScheduleStatus
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
+from hourglass.operations.schedules.sponsoring import read_event_limit
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, open_anvil_chain
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import DAY_S, build_schedule
+from hourglass.workflow.trigger_conditions import ChainEvent
 
 HOUR_S = 3_600
 LIMITS = SpendingLimits(2**96 - 1, 500 * GWEI)
@@ -103,6 +110,28 @@ async def test_a_sponsored_schedule_is_judged_by_its_owners_balance_and_budget(
     assert rejection.reason is Reason.BALANCE_SPENT
     await scene.fees.fund(0)
     assert isinstance(await scene.prepare(schedule), StartOccurrence)
+
+
+async def test_fabricated_events_stop_at_the_schedules_own_limit(scene: Scene) -> None:
+    world, schedules, topic = scene.fees.world, scene.schedules, b"\1" * 32
+    await scene.fees.fund(ETHER, budget_wei=ETHER)
+    limits = SpendingLimits(await read_event_limit(schedules.chain), 500 * GWEI)
+    event = ChainEvent(THIRD_PARTY.address, (topic,))
+    call = schedules.build_create_event_schedule_call(world.admin.address, ONE_PHASE.name, event, limits, 0)
+    schedule = await schedules.created_schedule_address((await world.send(call)).tx_hash)
+    await scene.fees.sponsor(schedule)
+    first, second = (
+        load_contract("EventSchedule").encode_call("start", (topic, index, [topic] * 2, topic * 7))
+        for index in (1, 2)
+    )
+    await scene.fees.set_base_fee(100 * GWEI * 8 // 7)
+    await world.send(CallContract(schedule, first), THIRD_PARTY)
+    spent_wei = (await schedules.get_overview(schedule)).spent_today_wei
+    assert spent_wei == pytest.approx(EVENT_START.gas_at_prices(STANDARD_PRICES) * 102 * GWEI, rel=0.1)
+    rejection = await schedules.simulate(THIRD_PARTY.address, schedule, second)
+    assert isinstance(rejection, StartRejection)
+    assert name_obstacle(rejection) == "daily_limit"
+    assert "its own daily limit" in (await diagnose_schedule(schedules, schedule)).standing.sentence
 
 
 async def test_no_start_is_sent_that_the_next_blocks_base_fee_could_revert(scene: Scene) -> None:
