@@ -5,10 +5,14 @@ from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.tokens import ETHER, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
+from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI, refunded_tip
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.common.amounts import format_gwei
 from hourglass.errors import ConfigError, RevertedError
+from hourglass.operations.review.forecast import LOCKED_RESULT_GAS
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
@@ -79,8 +83,9 @@ async def plan_start_payment(
 ) -> StartPayment:
     """Decide how an account pays for its own start. Sends nothing.
 
-    The account's balance in the vault pays if it has a budget. With `max_fee`, the start sends the quote instead,
-    because an execution that a balance pays for can take more than it locked when gas becomes expensive.
+    The account's balance in the vault pays if it has a budget. With `max_fee`, the wallet pays instead,
+    because an execution that a balance pays for can take more than it locked when gas becomes expensive. The wallet
+    sends the quote, or what a balance would lock if that is more, up to `max_fee`.
 
     Raises:
         ConfigError: The quote exceeds `max_fee` (FEE_NOT_MET), or the balance or the budget is too low
@@ -101,7 +106,12 @@ async def plan_start_payment(
         text = f"about {ETHER.format_amount(locked)} of the balance is locked. What is not used returns."
         return StartPayment(Price(None, 0), text)
     price = await vault.quote(workflow.workflow_id, account, payload, phases)
-    deposit_wei = 0 if at_cost is None else (await at_cost.terms()).gas_deposit * phases
+    terms = None if at_cost is None else await at_cost.terms()
+    deposit_wei, warning = 0 if terms is None else terms.gas_deposit * phases, ""
+    if terms is not None:
+        fees_wei, base_fee_wei = price.amount - deposit_wei, (await chain.fees()).base_fee_wei
+        deposit_wei, warning = _size_gas_deposit(terms, phases, fees_wei, base_fee_wei, max_fee)
+        price = Price(price.token, fees_wei + deposit_wei)
     deposit = f"{ETHER.format_amount(deposit_wei)} of it is a deposit for gas"
     try:
         text = await check_fee_limit(chain, price, max_fee)
@@ -115,7 +125,28 @@ async def plan_start_payment(
     if deposit_wei:
         how = ", as a credit in the vault" if await chain.has_code(account) else ""
         text += f". {deposit}. What the execution does not use returns{how}."
-    return StartPayment(price, text if price.amount else "")
+    return StartPayment(price, text + warning if price.amount or warning else "")
+
+
+def _size_gas_deposit(
+    terms: Terms, phases: int, fees_wei: int, base_fee_wei: int, max_fee: str | None
+) -> tuple[int, str]:
+    """Return a wallet's deposit for gas, which nothing can top up later, and a warning if it is too small."""
+    gas = phases * LOCKED_RESULT_GAS
+    # As in `VaultStarts._check`.
+    wanted_wei = gas * min(2 * base_fee_wei + LOWEST_REFUNDED_TIP_WEI, terms.max_gas_price_wei)
+    if max_fee is None:
+        return max(wanted_wei, terms.gas_deposit * phases), ""
+    spare_wei = ETHER.parse_amount(max_fee, "The limit of the fee") - fees_wei
+    deposit_wei = max(min(wanted_wei, spare_wei), terms.gas_deposit * phases)
+    price_wei = min(base_fee_wei + refunded_tip(base_fee_wei), terms.max_gas_price_wei)
+    if deposit_wei >= min(wanted_wei, gas * price_wei):
+        return deposit_wei, ""
+    return deposit_wei, (
+        f"\n! At {format_gwei(price_wei)}, this deposit may not cover the results, which then wait for cheaper gas and "
+        f"can time out. To avoid that, start with a limit of {ETHER.format_amount(fees_wei + wanted_wei)}: --max-fee, "
+        "or `max_fee` in Python."
+    )
 
 
 async def _explain_shortage(vault: AtCostVault, account: Address, cause: RevertedError) -> ConfigError:

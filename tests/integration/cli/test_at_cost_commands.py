@@ -104,6 +104,21 @@ async def test_without_a_budget_or_with_a_limit_the_quote_is_sent_and_the_rest_r
     assert await vault.credit(None, payer) == ETHER
 
 
+@pytest.mark.parametrize(("limit", "is_short"), [(None, False), ("1", False), ("0.3", False), ("0.1", True)])
+async def test_in_a_gas_spike_the_wallet_sends_what_a_balance_would_lock_up_to_the_limit(
+    market: Market, vault: AtCostVault, limit: str | None, is_short: bool
+) -> None:
+    chain = evm(market.world)
+    await chain.rpc.request("anvil_setNextBlockBaseFeePerGas", hex(100 * 10**9))
+    await chain.rpc.request("evm_mine")
+    lock = TERMS.most_fees(TWO_PHASES) + 2 * 10**6 * (2 * (await chain.fees()).base_fee_wei + 10**8)
+    options = () if limit is None else ("--max-fee", limit)
+    started = await market.command("workflow", "execute", TWO_PHASES.name, "--no-wait", *options)
+    bill = await market.ask("fees", "bill", started.stdout.split('"execution": "')[1][:66])
+    assert QUOTE < wei(bill["locked at the start"]) == min(lock, wei(limit or "1"))
+    assert ("may not cover the results" in " ".join(started.stderr.split())) == is_short
+
+
 @pytest.mark.parametrize(
     ("amount", "per_day", "options", "reason"),
     [
