@@ -171,3 +171,17 @@ def test_the_default_limit_for_events_allows_a_busy_day_and_leaves_most_of_the_f
     # An action includes a start without a payload.
     rest_wei = found.action - SPONSORED_START.gas_at_prices(storage) * ASSUMED_BASE_FEE_WEI
     assert actions * (found.event_start + rest_wei) < min(funding.deposit, funding.per_day) / 2
+
+
+def test_the_forecast_says_how_long_a_feeds_gas_deposit_lasts(tmp_path: Path) -> None:
+    write_project(folder := tmp_path / "my-service", "price-oracle")
+    file = folder / "hourglass.yaml"
+    file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
+    services = [Service.of(load_workflow(str(TEMPLATES / "price-oracle" / "workflow.py")))]
+    found = forecast(services, ASSUMED_TARIFF, 15 * 10**9)
+    review = review_funding(str(folder / "workflow.py"), found, 1, None)
+    # The gas deposit gets three quarters of 5 ether, half of which it reserves, and half of the budget of 2.
+    days, updates = 1875 * 10**15 // found.feed_idle_day, 10**18 // found.feed_update
+    assert (review.as_json()["feed days"], review.as_json()["feed updates per day"]) == (days, updates)
+    assert f"about {days} days of heartbeats" in " ".join(review.lines())
+    assert any(f"only about {days} days of heartbeats" in str(finding) for finding in review.findings())

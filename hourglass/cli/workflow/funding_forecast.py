@@ -25,8 +25,9 @@ def review_funding(
         return None
     if funding.schedules is not None and funding.schedules.per_day is not None:
         found = replace(found, event_limits=(funding.schedules.per_day,) * len(found.event_limits))
-    review = FundingReview(found, is_split=bool(shares.gas))
-    if (declared := split_funding(funding, needs, chain_id).balance) is not None:
+    split = split_funding(funding, needs, chain_id)
+    review = FundingReview(found, is_split=bool(shares.gas), gas=split.gas)
+    if (declared := split.balance) is not None:
         review = replace(review, balance=declared.deposit, budget=declared.per_day)
     if account is not None and account.budget:
         review = replace(review, balance=account.balance, budget=max(account.budget, review.budget or 0))

@@ -262,7 +262,9 @@ class Declarations:
                 for workflow, version in zip(self.workflows, versions, strict=True)
             ]
             is_split = needs.feeds and not has_own_deposit(funding.gas_on(payer.chain.chain_id))
-            review = FundingReview(await forecast_on_network(vault, services), is_split=is_split)
+            review = FundingReview(
+                await forecast_on_network(vault, services), is_split=is_split, gas=split.gas
+            )
         advised_wei = review.advised_per_day // 2 if review is not None and review.is_split else 0
         await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
         if split.balance is not None and vault is not None and review is not None:

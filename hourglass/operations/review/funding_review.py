@@ -5,8 +5,10 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.gas_reserves import default_reserve_wei
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
+from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.forecast import (
     ADVICE_MARGIN,
     SPIKE_BASE_FEE_WEI,
@@ -31,6 +33,8 @@ class FundingReview:
     """The balance's daily budget, or None if it will be the advised one."""
     is_split: bool = False
     """True if the source chain's gas deposit gets a part of the project's amounts."""
+    gas: GasBudget | None = None
+    """The stated amounts of the source chain's gas deposit."""
 
     @property
     def advised_per_day(self) -> int:
@@ -46,6 +50,21 @@ class FundingReview:
     def _budget(self) -> int:
         return self.forecast.advised_budget if self.budget is None else self.budget
 
+    @property
+    def _feed_days(self) -> int | None:
+        """The days for which the gas deposit pays for heartbeats, if it keeps a reserve for one feed."""
+        if self.gas is None or not self.forecast.feed_idle_day:
+            return None
+        deposit, reserve = self.gas.deposit, self.gas.reserve
+        spendable = deposit - (default_reserve_wei(deposit // 2, 1) if reserve is None else reserve)
+        return max(spendable, 0) // self.forecast.feed_idle_day
+
+    @property
+    def _feed_updates_per_day(self) -> int | None:
+        if self.gas is None or self.gas.per_day is None or not self.forecast.feed_update:
+            return None
+        return self.gas.per_day // self.forecast.feed_update
+
     def lines(self) -> list[str]:
         """Return the forecast in sentences."""
         found = self.forecast
@@ -59,6 +78,13 @@ class FundingReview:
                 f"The gas deposit also pays ≈ {_format(found.feed_idle_day)} a day for heartbeats, and "
                 f"≈ {_format(found.feed_update)} for each further update of a feed."
             )
+        if (days := self._feed_days) is not None and self.gas is not None:
+            lines.append(
+                f"Beside its reserve, a gas deposit of {_format(self.gas.deposit)} pays for about "
+                f"{_count(days, 'day')} of heartbeats."
+            )
+        if (updates := self._feed_updates_per_day) is not None:
+            lines.append(f"The gas deposit's daily limit allows about {_count(updates, 'update')} a day.")
         advice = f"The advised daily budget is {_format(self.advised_per_day)}."
         actions = replace(found, event_limits=()).actions_per_day(self._budget)
         if actions is not None:
@@ -94,6 +120,10 @@ class FundingReview:
             remedy = "Raise `funding.deposit` before it is paid, or run `hourglass fees deposit ETHER`."
             text = f"A balance of {_format(self.balance)} {problem}. {remedy}"
             yield Finding(Severity.WARNING, DEPOSIT_RULE, text)
+        if (days := self._feed_days) is not None and days < MONTH_DAYS:
+            remedy = "Raise `funding.deposit` before it is paid, or run `hourglass fees deposit ETHER`."
+            text = f"The stated gas deposit pays for only about {_count(days, 'day')} of heartbeats. {remedy}"
+            yield Finding(Severity.WARNING, DEPOSIT_RULE, text)
 
     def _explain_low_budget(self) -> str:
         found = self.forecast
@@ -124,6 +154,8 @@ class FundingReview:
             "action": str(found.action),
             "feeds per idle day": str(found.feed_idle_day),
             "feed update": str(found.feed_update),
+            "feed days": self._feed_days,
+            "feed updates per day": self._feed_updates_per_day,
             "advised per day": str(self.advised_per_day),
             "budget": str(self._budget),
             "actions per day": found.actions_per_day(self._budget),
