@@ -48,6 +48,12 @@ class Endpoint(DistantChain):
         self._state_at(block)
         return found
 
+    async def estimate_gas(self, call, sender, after_pool=False):
+        """Estimate an update at the gas that the deposit charges, because aggregators check its limits against that."""
+        default = await DistantChain.estimate_gas(self, call, sender, after_pool)
+        is_update = getattr(call, "to", None) == GAS_DEPOSITS
+        return self.visible_state.models[GAS_DEPOSITS].update_gas if is_update else default
+
     def _state_at(self, block):
         if block.number <= self.ledger.head.number - STATE_BLOCKS:
             raise ChainError(Reason.STATE_UNAVAILABLE, f"The endpoint has pruned block {block.number}.")

@@ -11,6 +11,7 @@ from transactions import transact
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
+from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT
 from hourglass.errors import RevertedError
 from life.feed import UPDATE_GAS, Feed, GasDeposit
 from life.launch import DAY, ETHER, GWEI, MINUTE
@@ -50,14 +51,15 @@ class Comparison:
         await rpc.request("anvil_setNextBlockBaseFeePerGas", hex(gas_price_wei))
         await rpc.request("evm_mine", time)
         proof = await self.feed.prove(price)
-        data = build_call(GAS_DEPOSITS, function, sponsor, self.feed.address, proof.encode()).data
-        call = {"from": str(relayer), "to": str(GAS_DEPOSITS), "data": "0x" + data.hex()}
+        paid = build_call(GAS_DEPOSITS, function, sponsor, self.feed.address, proof.encode())
+        call = {"from": str(relayer), "to": str(GAS_DEPOSITS), "data": "0x" + paid.data.hex()}
         call |= {"gas": hex(10**6), "gasPrice": hex(gas_price_wei)}
         try:
             await rpc.request("eth_call", call, "latest")
         except RpcRefusedError as error:
             real, gas = load_contract("GasDeposits").error_name(error.data[:4]), UPDATE_GAS
         else:
+            estimate = await service.world.chain.estimate_gas(paid, relayer)
             await rpc.request("anvil_setNextBlockBaseFeePerGas", hex(gas_price_wei))
             await rpc.request("evm_setNextBlockTimestamp", time)
             await transact(rpc, call)
@@ -65,10 +67,11 @@ class Comparison:
                 None,
                 (deposit.balance - await evm(service.world).balance(GAS_DEPOSITS)) // gas_price_wei,
             )
+            assert 100 * gas <= (100 + COST_MARGIN_PERCENT) * estimate, "the margin must cover the charge"
         try:
             state = SimpleNamespace(models=self.models)
             self.models |= replace(deposit, update_gas=gas).transact(
-                state, data, relayer, time, gas_price_wei
+                state, paid.data, relayer, time, gas_price_wei
             )
         except RevertedError as error:
             return real, error.error_name

@@ -7,8 +7,10 @@ from random import Random
 import pytest
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.transactions.pricing import refunded_tip
 from life.author import ACCOUNT
 from life.events import crash, reboot
+from life.feed import UPDATE_GAS
 from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
 from life.old_faults import deposit_without_a_reserve
 from life.services import HALT
@@ -185,6 +187,22 @@ def test_a_feed_that_its_deposit_does_not_pay_raises_an_alert_and_resumes():
     world = run("price-oracle", script, 30 * MINUTE)
     assert alerts_of(world) == {"FeedUnpaid", "ScheduleRunsDry"}
     assert not undone(world)
+
+
+def test_no_aggregator_sends_an_update_that_its_share_just_fails_to_cover():
+    async def script(world):
+        world.chain.ledger.base_fee_wei = base_fee = 200 * GWEI
+        deposit, time = world.chain.state.models[GAS_DEPOSITS], world.chain.ledger.head.timestamp
+        left = UPDATE_GAS * (base_fee + refunded_tip(base_fee)) * 99 // 100
+        for relayer in deposit.relayers:
+            deposit = deposit.after_paying(relayer, deposit.available(time, relayer) - left, time)
+        world.chain.set_models({GAS_DEPOSITS: deposit})
+        await demand(world)
+
+    world = run("price-oracle", script, 4 * MINUTE)
+    blocks = world.chain.ledger.stored_blocks(0, world.chain.ledger.head.number)
+    assert all(receipt.succeeded for block in blocks for receipt in block.receipts)
+    assert "FeedUnpaid" in alerts_of(world)
 
 
 def test_a_crash_halts_the_feed_although_its_stream_had_to_restart_during_the_spike():
