@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 from commands import Shell, local_network
-from fee_vaults import open_vault
+from fee_vaults import open_at_cost_vault
 from forked import search_path
 from foundry import COMPILER, Author, forge
 from guides import ROOT, blocks
@@ -222,11 +222,13 @@ def test_a_phase_of_the_guide_waits_for_a_delivery(reader: Reader) -> None:
 async def test_the_guide_s_reader_pays_for_deliveries_where_there_is_a_fee_vault(reader: Reader) -> None:
     config = load_network(reader.shell.network_file)
     async with EvmChain.connect(config.chain) as chain:
-        await open_vault(chain, load_paying_account(config))
+        (table,) = await chain.view(chain.machine, chain.state_machine, "verifier")
+        await open_at_cost_vault(chain, load_paying_account(config), table)
     said = [
         await asyncio.to_thread(reader.run, line) for line in commands(DELIVERIES) if "hourglass fees" in line
     ]
-    assert "0.02 ETH" in said[-1]
+    assert "0.5 ETH" in said[-1]
+    assert "0.1 ETH" in said[-1]
 
 
 def address_in(printed: str, label: str = "consumer") -> str:

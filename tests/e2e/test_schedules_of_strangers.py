@@ -208,6 +208,9 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
         for slot in (0, 1):
             where, length = f"0x{slot:064x}", f"0x{MANY:064x}"
             await on.chain.rpc.request("anvil_setStorageAt", str(on.schedules.address), where, length)
+        if not is_released:
+            # Their entries are the zero address, which must name an owner as every schedule does.
+            await on.chain.rpc.request("anvil_setCode", "0x" + "00" * 20, "0x60206000f3")
         every = build_schedule("5s", payload=b"go", overlap="start", catch_up="1h")
         await on.me.send(
             on.schedules.build_create_timed_schedule_call(creator, "single", every, LIMITS, now, ETHER)
