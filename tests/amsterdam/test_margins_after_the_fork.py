@@ -15,8 +15,8 @@ async def test_everybody_earns_from_a_feed_and_a_keeper(on_fork: Callable[[str],
     on_fork("amsterdam")
     for scenario in SCENARIOS:
         if scenario.template in {"price-oracle", "keeper"}:
-            # The first execution pays for new storage slots, so a smaller sample would overstate them.
-            month = await measure_month(scenario, DEAREST, max_executions=7)
+            # A sample would overstate new storage slots, and the last table's pool, which waits for cheaper gas.
+            month = await measure_month(scenario, DEAREST)
             assert_everybody_gains_but_not_by_sending(month)
 
 

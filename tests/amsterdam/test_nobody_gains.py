@@ -106,7 +106,9 @@ async def test_every_reimbursed_call_loses_a_bounded_amount(
             losses = (await play(world, is_sponsored=is_sponsored)).losses
             assert {name for name, _ in losses} == BOUNDS.keys()
             rejected = {key for key, loss in losses.items() if loss is None}
-            assert rejected == {(name, Form.PADDED) for name in REJECT_PADDING}
+            # An aggregator renews a stream only in its own transaction.
+            relayed = {(name, Form.CONTRACT) for name in BOUNDS if name.startswith("stream renewal")}
+            assert rejected == {(name, Form.PADDED) for name in REJECT_PADDING} | relayed
             for (name, form), loss in losses.items():
                 if loss is not None:
                     line = f"{name}, {form}, {'sponsored' if is_sponsored else 'self-paid'}: {loss.gas:,.0f}"
