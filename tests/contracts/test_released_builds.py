@@ -23,7 +23,7 @@ DERIVED_ADDRESSES = {
     "ExecutionCover": "0x66721eBe082dcC02fE29A6422E565B0205AC9B0E",
     "GasDeposits": "0xB37abaae7C1A471A014AB4D0d384e92553149b4d",
     "Releases": "0x5FDEf45666dfc213b4c8Ae9E255e3Cbdfd46D161",
-    "Renewals": "0x9d3fbD570f5635651B43D1db62601508F6e91690",
+    "Renewals": "0xa0A44E1538057DE6C9A36d25D64792c0471B2Dd7",
     "TimelockController": "0xe6f4003B126AE494d4A885269D440E4495C40921",
 }
 """The contracts that nodes and commands find by computing the address, if no setting or record has it. These are the

@@ -80,8 +80,8 @@ class CachedRead(Generic[T]):
     async def read(self) -> T:
         """Return the cached result, or fetch a new one. Exceptions propagate and are not cached."""
         async with self._lock:
-            if (known := self.cached_value) is not None:
-                return known
+            if self._cached is not None and loop_time() < self._cached[1]:
+                return self._cached[0]
             result = await self.fetch()
             self._cached = result, loop_time() + self.lasts_s
             return result
