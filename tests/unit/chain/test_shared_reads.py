@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from waiting import on_virtual_time
 
-from hourglass.chain.endpoints.shared_reads import CoalescedReads
+from hourglass.chain.endpoints.shared_reads import CachedRead, CoalescedReads
 
 
 @pytest.mark.parametrize(
@@ -30,3 +30,14 @@ async def test_who_needs_a_current_answer_joins_no_read_that_has_begun(
     await asyncio.sleep(0.01)
     may_answer.set()
     assert await asyncio.gather(*at_once, later) == answers
+
+
+async def test_a_result_of_none_is_cached_too() -> None:
+    fetches = []
+
+    async def fetch() -> None:
+        fetches.append(None)
+
+    read = CachedRead(fetch, 60)
+    assert [await read.read(), await read.read()] == [None, None]
+    assert len(fetches) == 1
