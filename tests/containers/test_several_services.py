@@ -15,7 +15,7 @@ from typing import Any
 import docker
 import pytest
 import yaml
-from avs_launch import Launch, start_launch
+from avs_launch import EARLIER_FEES, Launch, start_launch
 from avs_operators import allocation, is_member, launch_another
 from containers.hosts import HARDENED, HOSTS_TIMEOUT_S, NODE_USER, WORKFLOWS
 from docker.models.containers import Container
@@ -158,9 +158,12 @@ async def firm(launch: Launch, release: str, tmp_path: Path) -> AsyncIterator[Fi
 async def test_a_safe_serves_two_services_from_one_host_is_paid_by_both_and_leaves_one(
     launch: Launch, firm: Firm
 ) -> None:
-    launch.edit(name="prices", bus=None, chains=[], operators=[str(firm.safe.address)])
+    # Only an earlier vault has claims, which the Safe collects here.
+    launch.edit(name="prices", bus=None, chains=[], operators=[str(firm.safe.address)], fees=EARLIER_FEES)
     await launch.apply("owner")
-    other = await launch_another(launch, "bridge", aggregators=[launch.address("operator-1")])
+    other = await launch_another(
+        launch, "bridge", aggregators=[launch.address("operator-1")], fees=EARLIER_FEES
+    )
     prices, bridge = await firm.join(launch), await firm.join(other)
     for name in ("prices", "bridge"):
         files = {path.name for path in (firm.host / name).iterdir()} - {"state", "authority.pem"}
