@@ -5,14 +5,13 @@ from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.terms import Terms
+from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, Terms
 from hourglass.chain.fees.tokens import ETHER, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
-from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI, refunded_tip
+from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import ConfigError, RevertedError
-from hourglass.operations.review.forecast import LOCKED_RESULT_GAS
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
@@ -133,8 +132,7 @@ def _size_gas_deposit(
 ) -> tuple[int, str]:
     """Return a wallet's deposit for gas, which nothing can top up later, and a warning if it is too small."""
     gas = phases * LOCKED_RESULT_GAS
-    # As in `VaultStarts._check`.
-    wanted_wei = gas * min(2 * base_fee_wei + LOWEST_REFUNDED_TIP_WEI, terms.max_gas_price_wei)
+    wanted_wei = gas * terms.lock_price_wei(base_fee_wei)
     if max_fee is None:
         return max(wanted_wei, terms.gas_deposit * phases), ""
     spare_wei = ETHER.parse_amount(max_fee, "The limit of the fee") - fees_wei

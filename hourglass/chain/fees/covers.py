@@ -5,16 +5,13 @@ from typing import Protocol
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.at_cost import Cover
-from hourglass.chain.fees.terms import MARGIN_GAS, Terms
+from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, MARGIN_GAS, Terms
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault_reader import VaultReader
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.common.amounts import format_gwei
 from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address, ExecutionId
 
-LOCKED_RESULT_GAS = 1_000_000
-"""`VaultStarts.RESULT_GAS`: the gas that a start from a balance locks for each phase."""
 TOLERATED_GAS = MARGIN_GAS // 2
 """The unpaid gas that a sender accepts, because the margin of the results pays it."""
 
@@ -62,8 +59,7 @@ class VaultCovers:
 
 def least_lock_wei(terms: Terms, base_fee_wei: int) -> int:
     """Return the least that a start at this base fee locks for each phase, whether a balance or its own ether pays."""
-    price = min(2 * base_fee_wei + LOWEST_REFUNDED_TIP_WEI, terms.max_gas_price_wei)
-    return min(terms.gas_deposit, LOCKED_RESULT_GAS * price)
+    return min(terms.gas_deposit, LOCKED_RESULT_GAS * terms.lock_price_wei(base_fee_wei))
 
 
 def describe_shortfall(cover: Cover, gas: int, gas_price_wei: int) -> str:

@@ -3,12 +3,15 @@
 from dataclasses import astuple, dataclass
 from typing import Any
 
+from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.series import interval_of
 
 MARGIN_GAS = 200_000
 """The gas for which the aggregators are paid as a group, for each result and at the base fee."""
+LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
+"""`VaultStarts.RESULT_GAS` and `START_GAS`: the gas that a balance must cover for each phase, and for the start."""
 AGGREGATORS_BPS = 1_500
 """The aggregators' share of the fees, in basis points."""
 
@@ -37,6 +40,10 @@ class Terms:
     def tick_price(self, interval_s: int) -> int:
         """Return the price of one certified tick of a stream with this interval."""
         return self.tick_fee + self.second_fee * interval_s
+
+    def lock_price_wei(self, base_fee_wei: int) -> int:
+        """Return the gas price at which a start locks gas. Mirrors `VaultStarts._check`."""
+        return min(2 * base_fee_wei + LOWEST_REFUNDED_TIP_WEI, self.max_gas_price_wei)
 
     def most_fees(self, definition: WorkflowDefinition) -> int:
         """Return the fees of all phases, and of every tick of every attempt. Ignores a pricer."""

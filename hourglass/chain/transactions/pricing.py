@@ -56,6 +56,11 @@ def cap_tip_to_refund(quote: FeeQuote) -> FeeQuote:
     return replace(quote, priority_fee_wei=min(quote.priority_fee_wei, refunded_tip(quote.base_fee_wei)))
 
 
+def reimbursable_price(quote: FeeQuote) -> int:
+    """Return the wei per gas that a transaction pays once `cap_tip_to_refund` has capped its priority fee."""
+    return quote.base_fee_wei + cap_tip_to_refund(quote).priority_fee_wei
+
+
 def _gas_limit(estimate: int) -> int:
     """Return the gas limit for a transaction: its gas estimate plus a safety margin.
 

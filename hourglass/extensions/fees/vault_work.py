@@ -8,7 +8,7 @@ from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.work.base import Work
 from hourglass.chain.fees.pools import DAY_S, HOUR_S
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.pricing import cap_tip_to_refund
+from hourglass.chain.transactions.pricing import reimbursable_price
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.fees.finality import last_final_block
@@ -113,8 +113,7 @@ class VaultWork(Work[Item]):
 
     async def read_gas_price(self) -> int:
         """Return the wei per gas that a reimbursable transaction would pay now."""
-        quote = cap_tip_to_refund(await self.chain.fees())
-        return quote.base_fee_wei + quote.priority_fee_wei
+        return reimbursable_price(await self.chain.fees())
 
 
 def backed_off_interval_s(waited_s: int) -> int:

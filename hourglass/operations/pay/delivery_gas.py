@@ -2,6 +2,7 @@
 
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.operations.payer import Payer
+from hourglass.operations.schedules.sponsoring import lacks_allowance
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
@@ -18,10 +19,9 @@ async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> in
         return 0
     deliveries = Address.parse(address)
     allowance = await vault.allowance(payer.address, deliveries)
-    if (allowance is not None and allowance.per_day) or await vault.sponsors(payer.address, deliveries):
+    if allowance is not None and allowance.per_day:
         return 0
-    first, last = await chain.start_block(), (await chain.head()).number
-    if [event async for event in vault.events("SpenderAllowed", first, last, payer.address, deliveries)]:
+    if not await lacks_allowance(vault, payer.address, deliveries):
         return 0
     receipt = await payer.sender.send(vault.build_sponsor_call([deliveries]))
     payer.progress.note(

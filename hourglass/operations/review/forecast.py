@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from math import ceil
 
-from hourglass.chain.fees.terms import MARGIN_GAS
+from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS
 from hourglass.chain.transactions.pricing import (
     HIGHEST_REFUNDED_TIP_WEI,
     LOWEST_REFUNDED_TIP_WEI,
@@ -29,9 +29,8 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
 from hourglass.workflow.series import alarm_plan_of, interval_of
 
-LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
 RUNNING_UNIT_WEI = 10**13
-"""`VaultStarts.RESULT_GAS`, `VaultStarts.START_GAS` and `VaultLedger.RUNNING_UNIT`."""
+"""`VaultLedger.RUNNING_UNIT`."""
 ASSUMED_BASE_FEE_WEI = WEI_PER_GWEI // 2
 """The base fee of forecasts without a network."""
 SPIKE_BASE_FEE_WEI = 100 * WEI_PER_GWEI
@@ -231,7 +230,8 @@ class _Prices:
 
     @property
     def _lock_price(self) -> int:
-        return self._capped(2 * self.base_fee_wei + LOWEST_REFUNDED_TIP_WEI)
+        assert self.tariff.terms is not None
+        return self.tariff.terms.lock_price_wei(self.base_fee_wei)
 
     def charge(self, load: _Load, cost: Cost) -> int:
         """Return what the balance pays for a cost."""

@@ -11,7 +11,7 @@ from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Block
-from hourglass.chain.transactions.pricing import cap_tip_to_refund
+from hourglass.chain.transactions.pricing import reimbursable_price
 from hourglass.common.amounts import format_gwei
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -66,8 +66,7 @@ class DeliveryPayments:
             _read_gas_cap_wei(vault, at_cost),
             self.chain.estimate_gas(call, sender, after_pool),
         )
-        quote, available = cap_tip_to_refund(quote), 0 if allowance is None else allowance.available
-        price = quote.base_fee_wei + quote.priority_fee_wei
+        price, available = reimbursable_price(quote), 0 if allowance is None else allowance.available
         if price <= cap_wei and price * gas <= available:
             cover = DeliveryCover(workflow.creator, price * gas, available)
             return replace(call, is_paid_at_cost=at_cost is not None, cover=cover)

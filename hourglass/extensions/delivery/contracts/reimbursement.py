@@ -9,7 +9,7 @@ from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasDeposits, GasTarget
 from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT, GasReserve
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.pricing import cap_tip_to_refund
+from hourglass.chain.transactions.pricing import reimbursable_price
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
@@ -121,10 +121,6 @@ class GasReservations:
             self._gas -= reserved
 
 
-def _reimbursed_price(quote: FeeQuote) -> int:
-    return quote.base_fee_wei + cap_tip_to_refund(quote).priority_fee_wei
-
-
 def _covered_gas(wei: int, price: int) -> int:
     return wei * 100 // (max(price, 1) * (100 + COST_MARGIN_PERCENT))
 
@@ -133,7 +129,7 @@ def evaluate_terms(
     account: GasAccount, target: GasTarget, relayer: Address, quote: FeeQuote, now: int
 ) -> Offer:
     """Apply the contract's rules to the next call. A simulation cannot do that, because it has no gas price."""
-    price = _reimbursed_price(quote)
+    price = reimbursable_price(quote)
     if account.relayers and relayer not in account.relayers:
         return Offer(
             f"The gas deposit does not pay the relayer {relayer}. Its owner can list it with `hourglass gas limit`."
@@ -173,7 +169,7 @@ class Reimbursements:
             terms,
             max_call_gas=settings.max_gas,
             reserve=await deposits.reserve(sponsor, target) if is_feed and own else GasReserve(),
-            gas_price=_reimbursed_price(quote),
+            gas_price=reimbursable_price(quote),
             chain_id=self.chain.chain_id,
             deposits=deposits.address,
             paid_at=settings.paid_at,

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from math import ceil
 
 from hourglass.chain.fees.at_cost import PayerAccount
-from hourglass.chain.fees.terms import MARGIN_GAS, Terms
+from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS, Terms
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
@@ -47,8 +47,6 @@ RESERVED_STARTS = 6
 RESULT_GAS_RATIO = 1.1
 """The gas of a result, as a multiple of the gas of a start. Both grow alike with the price of storage."""
 DELIVERY_GAS = 250_000
-LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
-"""`VaultStarts.RESULT_GAS` and `START_GAS`. A balance must cover them at up to twice the gas price."""
 EVENT_LIMITS = {9 * 10**16 + 1: STANDARD_PRICES, 31 * 10**16 + 1: AMSTERDAM}
 """The default daily limits of a sponsored event schedule. Each pays for one `EVENT_START` at 100 gwei.
 

@@ -19,7 +19,7 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import ChainLog
 from hourglass.chain.tables.operator_sets import require_valid_tables
-from hourglass.chain.transactions.pricing import cap_tip_to_refund
+from hourglass.chain.transactions.pricing import cap_tip_to_refund, reimbursable_price
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
@@ -251,9 +251,7 @@ class EvmSchedules(LogBasedSchedules):
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
         try:
             fees = cap_tip_to_refund(await self.chain.fees())
-            rejection = check_gas_price(
-                fees.base_fee_wei + fees.priority_fee_wei, await self.limits(schedule)
-            )
+            rejection = check_gas_price(reimbursable_price(fees), await self.limits(schedule))
             if rejection is not None:
                 return rejection
             gas = int(await self.chain.rpc.request("eth_estimateGas", transaction, "latest"), 16)
@@ -362,8 +360,7 @@ class EvmSchedules(LogBasedSchedules):
         """Read one page of schedules. Raises `ChainError` if the page is too large or a schedule cannot be decoded."""
         if not addresses:
             return ()
-        now, fees = (await self.chain.head()).timestamp, cap_tip_to_refund(await self.chain.fees())
-        gas_price = fees.base_fee_wei + fees.priority_fee_wei
+        now, gas_price = (await self.chain.head()).timestamp, reimbursable_price(await self.chain.fees())
         (found,) = await self._read_factory(
             "eventOverview" if for_events else "overview", list(map(str, addresses))
         )
