@@ -93,11 +93,6 @@ class AtCostVault(FeeVault):
         """Return True if only the account's budget limits what the spender takes from its balance."""
         return bool(await self.read_one("sponsors", account, spender))
 
-    async def cover(self, execution: ExecutionId) -> Cover | None:
-        """Return what an execution can pay for gas, or None if it paid nothing to this vault."""
-        cover = Cover(*await self.read("coverOf", execution))
-        return cover if cover.max_gas_price_wei else None
-
     async def check_start(
         self,
         payer: Address,
