@@ -34,7 +34,7 @@ EARLIER_FEES = {
     "stream_fee_per_second": "0.00000001 ether",
     "stream_gas_allowance": "0.02 ether",
 }
-"""What `avs init` of release 0.7.0 wrote."""
+"""The fees that `avs init` of release 0.7.0 wrote."""
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""What each party earns in a template's month under the default fees."""
+"""Each party's earnings in a template's month under the default fees."""
 
 from hourglass.devtools.bench.monthly_gas import BASE_FEES_GWEI, Month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step

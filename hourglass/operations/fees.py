@@ -67,7 +67,7 @@ class StartPayment:
     """How an account pays for a start."""
 
     price: Price
-    """What the start sends, or approves if it is in a token. Zero if the account's balance pays."""
+    """The amount that the start sends, or approves if it is in a token. Zero if the account's balance pays."""
     description: str
     """The fee as text, or an empty string if the start is free."""
 

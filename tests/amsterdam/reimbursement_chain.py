@@ -51,7 +51,7 @@ class Form(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """What a call cost its sender beyond the reimbursement, in gas."""
+    """A call's cost to its sender beyond the reimbursement, in gas."""
 
     gas: float
     gas_used: int

@@ -26,17 +26,17 @@ class PayerAccount:
     """The daily budget (UTC), or 0 if the account has none."""
     spent_today: int
     running: int
-    """What the account's running executions can cost in a day."""
+    """The most that the account's running executions can cost in a day."""
 
     @property
     def available(self) -> int:
-        """What the account can still spend today."""
+        """The amount that the account can still spend today."""
         return min(self.balance, max(self.budget - self.spent_today, 0))
 
 
 @dataclass(frozen=True, slots=True)
 class Cover:
-    """What an execution can pay for gas now. A sender bears any excess."""
+    """The amount that an execution can pay for gas now. A sender bears any excess."""
 
     amount: int
     max_gas_price_wei: int

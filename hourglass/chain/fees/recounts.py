@@ -23,7 +23,7 @@ class StreamId:
 
 @dataclass(frozen=True, slots=True)
 class Charge:
-    """What the payer is charged for one attempt of a stream that has ended."""
+    """The payer's charge for one attempt of a stream that has ended."""
 
     ticks: int
     due_ticks: int

@@ -29,7 +29,7 @@ class Terms:
     """The time in which a stream's ticks can be recounted."""
     pricer: Address = ZERO_ADDRESS
     gas_deposit: int = 0
-    """What an initiator without a balance sends for the gas of each phase."""
+    """The ether that an initiator without a balance sends for the gas of each phase."""
     protocol_recipient: Address = ZERO_ADDRESS
     workflow_fee: int = 0
 

@@ -78,7 +78,7 @@ PerDayOption = Annotated[
     typer.Option(
         help="The maximum ether to spend per day (UTC). Default for a new schedule: a tenth of the deposit, "
         "but at least a busy day on a network with fees, or for a stream with `until`. If a balance pays, this "
-        "limits only the gas of starts, and the default is no limit."
+        "limits only the gas of starts, and only an event schedule has a default."
     ),
 ]
 MaxGasPriceOption = Annotated[

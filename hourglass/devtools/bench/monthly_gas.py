@@ -108,7 +108,7 @@ class Month:
     slot_gas: int
     """The chain's price of a new storage slot."""
     balances: Balances
-    """What each party gained in the month, after its own gas."""
+    """Each party's gain in the month, after its own gas."""
 
     def total(self, *steps: Step) -> GasCost:
         """Return the month's cost of these steps, or by default of all."""

@@ -27,7 +27,7 @@ EMITTER = Address(b"\xe7" * ADDRESS_BYTES)
 MOVED_TOPIC = keccak(b"Moved(uint256)")
 GWEI, ETHER = 10**9, 10**18
 SPARE_GAS_WEI = ETHER
-"""What a start adds to the at-cost vault's quote. A fee spike can use up the quoted gas, and aggregators then wait."""
+"""A start's extra over the at-cost vault's quote. A fee spike can use up the quoted gas, and aggregators then wait."""
 TIMED_SCHEDULE_COUNT = 1
 """Number of time-based schedules."""
 SCHEDULE_DURATION_S = 130

@@ -18,7 +18,7 @@ TOLERANCE_BPS = 100
 
 @dataclass(slots=True)
 class Evidence:
-    """What a node knows about one kind of work. Amounts are fees in wei, by table index."""
+    """A node's record of one kind of work. Amounts are fees in wei, by table index."""
 
     missed: dict[int, int] = field(default_factory=dict)
     """The work from which the node saw that the operator was absent."""

@@ -1,4 +1,4 @@
-"""What a node has seen of one attempt of a stream, and what a recount of it would prove. Does no I/O."""
+"""A node's record of one attempt of a stream, and the count that a recount would prove. Does no I/O."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -14,7 +14,7 @@ B = TypeVar("B", bound=Budget)
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """What a project must pay for on the source chain, and which parts a balance in the fee vault can pay."""
+    """A project's needs on the source chain, and the parts that a balance in the fee vault can pay."""
 
     schedules: int = 0
     renewals: bool = False

@@ -27,7 +27,7 @@ from hourglass.workflow.identifiers import Address
 
 @dataclass(frozen=True, slots=True)
 class TopUp:
-    """What one account got, in wei."""
+    """One account's top-up, in wei."""
 
     account: str
     deposited: int

@@ -15,7 +15,7 @@ from hourglass.workflow.identifiers import Address
 
 @dataclass(frozen=True, slots=True)
 class Credit:
-    """What an account can withdraw from one vault in one token."""
+    """The amount that an account can withdraw from one vault in one token."""
 
     vault: FeeVault
     account: Address

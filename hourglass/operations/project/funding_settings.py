@@ -69,7 +69,7 @@ class GasBudget(Budget):
 
 
 class FundingConfig(StrictModel):
-    """What the creator pays for running the project. Most projects need only `deposit` and `per_day`."""
+    """The creator's funds for running the project. Most projects need only `deposit` and `per_day`."""
 
     deposit: Wei | None = None
     """The ether that pays for the project on the source chain, such as 1 ether. It is paid once, into the creator's

@@ -85,7 +85,7 @@ class Forecast:
     event_limits: tuple[int, ...] = ()
     """The event schedules' own daily limits."""
     event_start: int = 0
-    """What a start counts against such a limit."""
+    """The amount that a start counts against such a limit."""
     acts_only_on_events: bool = False
 
     @property

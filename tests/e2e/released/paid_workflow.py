@@ -1,4 +1,4 @@
-"""What the network works during a vault swap: one phase, which waits until the test lets it end."""
+"""The network's workflow during a vault swap: one phase, which waits until the test lets it end."""
 
 import asyncio
 from pathlib import Path

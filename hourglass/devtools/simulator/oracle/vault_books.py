@@ -68,7 +68,7 @@ def is_from_balance(locked: Entry) -> bool:
 
 @dataclass(slots=True)
 class PoolBooks:
-    """What one table has earned and been paid."""
+    """One table's earnings and payouts."""
 
     table: Table
     fees: list[Entry] = field(default_factory=list)
@@ -88,7 +88,7 @@ class VaultBooks:
     """The results of streams."""
     tick_fees: dict[Stream, int] = field(default_factory=lambda: defaultdict(int))
     spent: Counter[tuple[Address, int]] = field(default_factory=Counter)
-    """What each balance has paid on each day. An execution's fees belong to the day of its start."""
+    """Each balance's spending by day. An execution's fees belong to the day of its start."""
     budgets: dict[Address, int] = field(default_factory=dict)
     overdrafts: list[Entry] = field(default_factory=list)
     """The starts and spenders' payments that a balance made although its budget was spent."""

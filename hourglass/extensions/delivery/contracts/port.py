@@ -66,7 +66,7 @@ class DeliveryArguments:
 
 @dataclass(frozen=True, slots=True)
 class DeliveryCover:
-    """What a delivery costs, and what its payer reimburses according to the mined blocks."""
+    """A delivery's cost, and the amount that its payer reimburses according to the mined blocks."""
 
     payer: Address
     cost_wei: int

@@ -107,7 +107,7 @@ class DeliveryWork(Work[PendingDelivery]):
     The first is set when the preceding delivery has been simulated, and the second when this delivery has.
     """
     _in_flight_wei: Counter[Address] = field(default_factory=Counter)
-    """What each payer must still reimburse for this node's deliveries that are not mined yet."""
+    """The wei that each payer must still reimburse for this node's deliveries that are not mined yet."""
     _needs_lookup: asyncio.Event = field(default_factory=asyncio.Event)
     """An `asyncio.Event` that wakes the task that reads missing data about results from the contracts."""
 

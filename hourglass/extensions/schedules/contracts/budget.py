@@ -127,7 +127,7 @@ class Usage:
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """What a sponsored schedule takes from its owner's balance."""
+    """A sponsored schedule's spending from its owner's balance."""
 
     daily_wei: int
     reserve_wei: int

@@ -135,7 +135,7 @@ class ScheduleOverview:
     sponsor: PayerAccount | None = None
     """The owner's balance and budget in the fee vault, if they pay for this schedule."""
     demand: Demand | None = None
-    """What a sponsored schedule takes from that balance, once its funding has been read."""
+    """A sponsored schedule's spending from that balance, once its funding has been read."""
     obstacle: str = ""
     """The vault's error for the next start of a sponsored schedule, or an empty string if none is foreseen."""
 

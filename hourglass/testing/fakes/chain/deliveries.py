@@ -34,7 +34,7 @@ class MemoryDeliveries:
 
     chain: MemoryChain
     only_paid: bool | None = False
-    """As in `EvmDeliveries`. Only the fake `AtCostVault` reimburses deliveries."""
+    """Mirrors `EvmDeliveries`. Only the fake `AtCostVault` reimburses deliveries."""
     _payments: DeliveryPayments = field(init=False)
 
     def __post_init__(self) -> None:

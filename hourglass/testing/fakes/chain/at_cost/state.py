@@ -34,7 +34,7 @@ class Account:
     day: int = 0
     """The day to which `spent` belongs."""
     running: int = 0
-    """What the account's running executions can cost in a day."""
+    """The most that the account's running executions can cost in a day."""
 
     def spent_on(self, day: int) -> int:
         """Return what counts against the budget of this day."""
@@ -47,7 +47,7 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class Allowance:
-    """What a contract may take from an account's balance."""
+    """The amount that a contract may take from an account's balance."""
 
     per_day: int = 0
     spent: int = 0
@@ -57,7 +57,7 @@ class Allowance:
 
 @dataclass(frozen=True, slots=True)
 class Escrow:
-    """What one execution has locked."""
+    """The funds that one execution has locked."""
 
     payer: Address
     is_from_balance: bool
@@ -75,7 +75,7 @@ class Escrow:
     held_until: int = 0
     recounter: Address = ZERO_ADDRESS
     owed: int = 0
-    """What the refund pays to `recounter`."""
+    """The amount that the refund pays to `recounter`."""
     result_times: Mapping[PhaseIndex, int] = field(default_factory=dict)
 
     @property
