@@ -10,3 +10,9 @@ DEFAULT_FEES = {
     "stream_fee_per_second": "0.000000002 ether",
     "protocol_bps": 1_000,
 }
+TESTNET_FEES = DEFAULT_FEES | {
+    "phase_fee": "0.0000002 ether",
+    "stream_fee_per_tick": "0.000000004 ether",
+    "stream_fee_per_second": "0.00000000002 ether",
+}
+"""A hundredth of the default prices, because faucets ration test ether. Payouts still take the same path."""

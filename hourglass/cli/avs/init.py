@@ -1,13 +1,13 @@
 """`hourglass avs init`: writes a new AVS file."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Annotated
 
 import typer
 
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.default_fees import DEFAULT_FEES, TESTNET_FEES
 from hourglass.avs.networks import CHAIN_IDS
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile
 from hourglass.cli.common.arguments import parse_address_argument
@@ -29,28 +29,20 @@ key:
 
 chain: # the state machine's chain; `fees` and the slashing of double-signing need Ethereum here, or Sepolia
 {source}
-chains: # destination chains
-  - operator_set: 1
-    max_table_age_s: 12d13h # as max_staleness_s, so that deliveries last as long as the tables
-{destination}
+{destinations}
 
 operator_sets:
   - id: 1
     curve: bn254
     strategies: ["{strategy}"]
-    min_stake: 100 ether # the least total stake, in shares
+    min_stake: {min_stake} # the least total stake, in shares
     max_staleness_s: 12d13h # a stream of 102 hours can then start on a weekly table that is a day late
-operators: {operators} # the accounts that may register
+operators: {operators} # the accounts that may register; at 66.67%, four with equal stakes tolerate one outage
 aggregators: {aggregators}
 aggregator_urls: {aggregator_urls} # each aggregator's status API, by account, for authors and payers
 creators: {creators} # the accounts that may register workflows
 
-slashing: # double-signing is slashed; a change replaces the slasher, which takes 17.5 days on Ethereum
-  vetoer: "{guardian}" # can veto a slash
-  penalty: 50% # of the operator's allocated stake
-  veto_window_s: {veto_window} # with ruling_s and max_staleness_s, it must fit into 14 days less an hour
-  ruling_s: 10h
-  {arbiter} # a Safe that may rule that a result was false; without one, a false result costs nothing
+{slashing}
 
 fees: # payers are charged for gas at cost, so these prices pay only for work
 {fees}
@@ -59,6 +51,18 @@ bus:
   url: {bus}
   {bus_folder} # `apply` creates the bus's certificate authority here; for someone else's bus, set ca_file instead
 """
+DESTINATIONS = """\
+chains: # destination chains
+  - operator_set: 1
+    max_table_age_s: 12d13h # as max_staleness_s, so that deliveries last as long as the tables
+{destination}"""
+SLASHING = """\
+slashing: # double-signing is slashed; a change replaces the slasher, which takes 17.5 days on Ethereum
+  vetoer: "{guardian}" # can veto a slash
+  penalty: 50% # of the operator's allocated stake
+  veto_window_s: {veto_window} # with ruling_s and max_staleness_s, it must fit into 14 days less an hour
+  ruling_s: 10h
+  {arbiter} # a Safe that may rule that a result was false; without one, a false result costs nothing"""
 
 
 class Networks(Enum):
@@ -68,16 +72,9 @@ class Networks(Enum):
     mainnet = "mainnet"
 
 
-PRESETS = {
-    Networks.testnet: ("sepolia", "base-sepolia", "0x8b29d91e67b013e855EaFe0ad704aC4Ab086a574"),
-    Networks.mainnet: ("ethereum", "base", "0x93c4b944D05dfe6df7645A86cd2206016c51564D"),
-}
-"""The source chain, the destination chain, and the stETH strategy from EigenLayer's README."""
-
-
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """The values of a new AVS file."""
+    """The values of a new AVS file. The defaults suit Ethereum."""
 
     source: Mapping[str, object]
     destination: Mapping[str, object]
@@ -95,6 +92,10 @@ class Draft:
     veto_window: str = "1d"
     bus: str = "tls://nats.example.org:4222"
     bus_folder: str | None = "bus"
+    min_stake: str = "100 ether"
+    fees: Mapping[str, object] = field(default_factory=DEFAULT_FEES.copy)
+    is_minimal: bool = False
+    """Write the destination chain and the slashing terms as comments."""
 
     def text(self) -> str:
         """Return the file's contents."""
@@ -106,9 +107,21 @@ class Draft:
         def block(values: Mapping[str, object], indent: str) -> str:
             return textwrap.indent(yaml.safe_dump(dict(values), sort_keys=False), indent).rstrip()
 
+        def optional(section: str, purpose: str) -> str:
+            if not self.is_minimal:
+                return section
+            return f"# Uncomment to {purpose}:\n{textwrap.indent(section, '# ')}"
+
+        destinations = DESTINATIONS.format(destination=block(self.destination, "    "))
+        slashing = SLASHING.format(
+            guardian=self.guardian,
+            arbiter=f'arbiter: "{self.arbiter}"' if self.arbiter else '# arbiter: "0x..."',
+            veto_window=self.veto_window,
+        )
         return TEMPLATE.format(
             source=block(self.source, "  "),
-            destination=block(self.destination, "    "),
+            destinations=optional(destinations, "deliver results to a second chain"),
+            min_stake=self.min_stake,
             strategy=self.strategy,
             owner=self.owner,
             guardian=self.guardian,
@@ -118,32 +131,53 @@ class Draft:
             creators=json.dumps(list(self.creators or [self.owner])),
             key=json.dumps(self.key),
             delay=self.delay,
-            arbiter=f'arbiter: "{self.arbiter}"' if self.arbiter else '# arbiter: "0x..."',
-            veto_window=self.veto_window,
-            fees=block(DEFAULT_FEES, "  "),
+            slashing=optional(slashing, "slash on fixed terms. Until then, the owner can slash at will"),
+            fees=block(self.fees, "  "),
             bus=self.bus,
             bus_folder=f"folder: {json.dumps(self.bus_folder)}" if self.bus_folder else "# folder: bus",
         )
+
+
+def _example_endpoint(name: str) -> dict[str, object]:
+    return {"chain_id": CHAIN_IDS[name], "rpc_url": f"https://{name}.example.org"}
+
+
+# The strategies' addresses come from the README of Layr-Labs/eigenlayer-contracts.
+PRESETS = {
+    Networks.mainnet: Draft(
+        _example_endpoint("ethereum"),
+        _example_endpoint("base"),
+        strategy="0x93c4b944D05dfe6df7645A86cd2206016c51564D",  # stETH
+    ),
+    Networks.testnet: Draft(
+        _example_endpoint("sepolia"),
+        _example_endpoint("base-sepolia"),
+        strategy="0x424246eF71b01ee33aA33aC590fd9a0855F5eFbc",  # WETH, which anyone with test ether can get
+        delay="1m",
+        min_stake="0.01 ether",
+        fees=TESTNET_FEES,
+        is_minimal=True,
+    ),
+}
 
 
 def init(
     file: AvsFile = DEFAULT_AVS_FILE,
     networks: Annotated[
         Networks,
-        typer.Option(help="`testnet` for Sepolia and Base Sepolia, `mainnet` for Ethereum and Base."),
+        typer.Option(
+            help="`testnet` for Sepolia, with little stake, low fees and a short timelock. Base Sepolia and slashing "
+            "are written as comments. `mainnet` for Ethereum and Base."
+        ),
     ] = Networks.testnet,
     owner: Annotated[str, typer.Option(help="The owner's address.", show_default=False)] = PLACEHOLDER,
     guardian: Annotated[str, typer.Option(help="The guardian's address.", show_default=False)] = PLACEHOLDER,
 ) -> None:
     """Write an AVS file to fill in."""
-    *names, strategy = PRESETS[networks]
-    source, destination = (
-        {"chain_id": CHAIN_IDS[name], "rpc_url": f"https://{name}.example.org"} for name in names
-    )
     owner, guardian = (str(parse_address_argument(address)) for address in (owner, guardian))
     try:
         with file.open("x", encoding="utf-8") as opened:
-            opened.write(Draft(source, destination, strategy, owner, guardian).text())
+            opened.write(replace(PRESETS[networks], owner=owner, guardian=guardian).text())
     except OSError as error:
         raise invalid_config_error(f"{file} cannot be created: {error.strerror}.") from error
     print_note(

@@ -1,5 +1,6 @@
 """The AVS file's validation, and the file that `hourglass avs init` writes."""
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -28,9 +29,14 @@ def load(folder: Path, **settings: Any) -> AvsConfig:
     return load_avs(folder / "avs.yaml")[0]
 
 
-@pytest.mark.parametrize(
-    ("networks", "chain_ids"), [("mainnet", [1, 8_453]), ("testnet", [11_155_111, 84_532])]
-)
+def write_new_file(folder: Path, *options: str) -> Path:
+    words = ["avs", "init", str(file := folder / "avs.yaml"), "--owner", A, "--guardian", A, *options]
+    CliRunner().invoke(app, words, catch_exceptions=False)
+    file.write_text(file.read_text().replace(str(ZERO_ADDRESS), A))
+    return file
+
+
+@pytest.mark.parametrize(("networks", "chain_ids"), [("mainnet", [1, 8_453]), ("testnet", [11_155_111])])
 def test_a_new_file_is_valid_once_its_placeholders_are_replaced(
     tmp_path: Path, networks: str, chain_ids: list[int]
 ) -> None:
@@ -44,6 +50,39 @@ def test_a_new_file_is_valid_once_its_placeholders_are_replaced(
         CliRunner().invoke(app, words, catch_exceptions=False)
     assert [chain.chain_id for chain in load_avs(file)[0].all_chains] == chain_ids
     assert yaml.safe_load(file.read_text())["fees"]["at_cost"] is True
+
+
+@pytest.mark.parametrize(
+    ("options", "min_stake", "delay_s", "fees", "slashes"),
+    [
+        ((), 10**16, 60, (2 * 10**11, 4 * 10**9, 2 * 10**7), False),
+        (("--networks", "mainnet"), 10**20, 172_800, (2 * 10**13, 4 * 10**11, 2 * 10**9), True),
+    ],
+)
+def test_a_new_file_has_the_stake_delay_and_fees_that_suit_its_network(
+    tmp_path: Path,
+    options: tuple[str, ...],
+    min_stake: int,
+    delay_s: int,
+    fees: tuple[int, ...],
+    slashes: bool,
+) -> None:
+    config, _ = load_avs(write_new_file(tmp_path, *options))
+    assert (config.operator_sets[0].min_stake, config.timelock_delay_s) == (min_stake, delay_s)
+    assert config.fees is not None
+    assert (config.fees.phase_fee, config.fees.stream_fee_per_tick, config.fees.stream_fee_per_second) == fees
+    assert (config.slashing is not None) == slashes
+
+
+def test_a_testnet_file_gains_base_sepolia_and_slashing_when_its_sections_are_uncommented(
+    tmp_path: Path,
+) -> None:
+    file = write_new_file(tmp_path)
+    file.write_text(re.sub(r"(?m)^# (chains:|slashing:|  )", r"\1", file.read_text()))
+    config, _ = load_avs(file)
+    assert [chain.chain_id for chain in config.all_chains] == [11_155_111, 84_532]
+    assert config.slashing is not None
+    assert config.slashing.vetoer == A
 
 
 @pytest.mark.parametrize(

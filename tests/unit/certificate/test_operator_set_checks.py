@@ -25,7 +25,7 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS as FULL_BPS
 from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
-from hourglass.cli.avs.init import TEMPLATE as AVS_FILE
+from hourglass.cli.avs.init import PRESETS, Networks
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.chain_under_test import MAIN_SET_ID, operator_rows
@@ -307,8 +307,8 @@ def test_a_phase_needs_tables_that_outlast_it_also_before_the_next_one(
 def test_a_template_can_start_at_any_time_on_a_new_avs_if_tables_are_late(template: str) -> None:
     # Shorter executions of these two would exceed their goals in `bench gas`.
     late_days = 1 if template in ("security-monitor", "yield") else 2
-    (entry,) = yaml.safe_load(AVS_FILE.partition("\noperator_sets:")[2].partition("\noperators:")[0])
-    lasts_s = OperatorSetConfig(**entry | {"strategies": ["0x" + "11" * 20]}).max_staleness_s
+    (entry,) = yaml.safe_load(PRESETS[Networks.mainnet].text())["operator_sets"]
+    lasts_s = OperatorSetConfig(**entry).max_staleness_s
     late = replace(
         state(),
         max_staleness_s=lasts_s,
