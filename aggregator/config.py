@@ -8,6 +8,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import OtherChainConfig, check_destination_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
+from hourglass.settings.quantities import Ether
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
 
 
@@ -87,7 +88,7 @@ class AggregatorConfig(StrictModel):
     """The workflow creators for whom this aggregator writes stream values to feed contracts (`deliver_to`) at its
     own expense. Feeds that a creator's gas deposit covers are updated without an entry here.
     """
-    strangers_ether_per_day: float | None = Field(default=1.0, gt=0)
+    strangers_ether_per_day: Ether | None = Field(default=1.0, gt=0)
     """The maximum ether that this process spends on gas for unsponsored executions in any 24 hours, after
     reimbursements. An execution is sponsored if the workflow's creator, or an account that the creator trusts, started
     it. Executions that pay no fee can use half of the limit. Losses on reimbursed feed updates count too, and

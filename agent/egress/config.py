@@ -12,6 +12,7 @@ from pydantic import Field, field_validator
 from hourglass.errors import ConfigError
 from hourglass.runtime.cpu_budget import DEFAULT_SHARE
 from hourglass.secrets.files import decode_secret_text, read_key_file
+from hourglass.settings.quantities import Ratio
 from hourglass.settings.secret_binding import SecretBinding, exact_hosts
 from hourglass.settings.types import FilePath, StrictModel
 from hourglass.workflow.declarations import MAX_PORT, is_host, is_secret_name
@@ -121,7 +122,7 @@ class EgressConfig(StrictModel):
     """Maximum average number of requests per second, including retries, redirects and cache hits. Up to this many
     requests may be sent at once.
     """
-    cpu_share: float = Field(default=DEFAULT_SHARE, gt=0, le=1)
+    cpu_share: Ratio = DEFAULT_SHARE
     """The fraction of one CPU core for the host process that performs the requests. The agent may spend the same
     fraction on the messages and logs of the host and of a creator's handlers. Work above this share is delayed. 1 means
     no limit.

@@ -22,7 +22,6 @@ from hourglass.cli.app import app
 from hourglass.cli.common.settings_models import SettingsKind, load_settings_model
 from hourglass.cli.config.schema import build_schema, collapse_to_one_line, setting_descriptions
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
-from hourglass.operations.project.funding_settings import AmountWithUnit
 from hourglass.settings.model_fields import (
     child_annotation,
     is_list,
@@ -30,6 +29,7 @@ from hourglass.settings.model_fields import (
     section_model,
     unwrap_annotation,
 )
+from hourglass.settings.quantities import Wei
 
 TITLES = {
     SettingsKind.agent: "Agent (`hourglass agent run`)",
@@ -60,13 +60,13 @@ TYPE_NAMES: dict[Any, str] = {
     int: "integer",
     float: "number",
     bool: "boolean",
-    AmountWithUnit: "amount with a unit",
+    Wei: "amount with a unit",
 }
 INTRODUCTION = """\
 Each node reads one YAML file and rejects unknown settings. Environment variables override the file: for example,
 `HOURGLASS_BUS__URL` sets `bus.url`. [Configure a node](../operators/configure-a-node.md) shows how to validate a file
-and print the effective values. Settings whose names end in `_s` take a number of seconds, or a duration such as
-`200ms`, `5m` or `1h30m`.
+and print the effective values. All files read
+[amounts, durations and shares](../operators/configure-a-node.md#amounts-durations-and-shares) in the same way.
 
 JSON schemas are available for editors and other tools: [agent](schemas/agent.json), [signer](schemas/signer.json),
 [aggregator](schemas/aggregator.json), [network](schemas/network.json), [project](schemas/project.json) and

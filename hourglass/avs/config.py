@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 from pydantic import Field, model_validator
 
 from hourglass.avs.networks import STAKE_CHAIN_OF, EigenLayerAddresses, with_built_in_addresses
-from hourglass.avs.values import AddressList, Amount, ApiUrl, BusUrl, Curve, Name, NonZeroAddress, Threshold
+from hourglass.avs.values import AddressList, ApiUrl, BusUrl, Curve, Name, NonZeroAddress
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
 from hourglass.chain.fees.terms import Terms
@@ -15,6 +15,7 @@ from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.extensions.fees.earlier.meter import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S, StreamRate
+from hourglass.settings.quantities import Amount, BasisPoints, Share
 from hourglass.settings.types import FilePath, StrictModel
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
@@ -113,7 +114,7 @@ class DestinationChain(AvsChain):
 
     operator_set: int = Field(ge=0, lt=2**32)
     """The operator set whose signatures this chain accepts."""
-    threshold: Threshold = 6_667
+    threshold: Share = 6_667
     """The share of the operator set's stake that must sign, such as "66.67%"."""
     max_table_age_s: int = Field(default=DEFAULT_TABLE_AGE_S, gt=0, le=MAX_TABLE_AGE_S)
     """Maximum age of an operator table that this chain accepts."""
@@ -163,7 +164,7 @@ class SlashingConfig(StrictModel):
     """The Safe on the stake chain that may rule that a certified result was false. Default: only double-signing is
     slashed.
     """
-    penalty: Threshold = 5_000
+    penalty: Share = 5_000
     """The share of an operator's allocated stake that one offence costs, such as "50%"."""
     veto_window_s: int = Field(default=2 * DAY_S, gt=0)
     """The time for which a slash waits for a veto. It is also the least time between two slashes of one operator."""
@@ -188,8 +189,8 @@ class FeesConfig(StrictModel):
     """The fee for each phase of an execution."""
     pricer: NonZeroAddress | None = None
     """A contract that prices executions instead of `phase_fee`."""
-    protocol_bps: int = Field(default=0, ge=0, le=5_000)
-    """The AVS's share of each phase fee, in basis points."""
+    protocol_bps: BasisPoints = Field(default=0, le=5_000)
+    """The AVS's share of each phase fee, in basis points or as a percentage such as 10%."""
     protocol_recipient: NonZeroAddress | None = None
     """The account that receives the AVS's share. Default: the owner."""
     submitter_bounty: Amount = Field(default=0, le=MAX_FEE)

@@ -4,35 +4,16 @@ from decimal import Decimal
 from typing import Annotated, Literal
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
+from pydantic import AfterValidator, BeforeValidator, Field
 
-from hourglass.common.amounts import ETHER_DECIMALS, format_units, parse_with_unit
-from hourglass.errors import DefinitionError
+from hourglass.common.amounts import ETHER_DECIMALS, format_units
+from hourglass.settings.quantities import Amount as Amount
 from hourglass.settings.types import ChecksummedAddress
 from hourglass.workflow.identifiers import ZERO_ADDRESS, strip_chain_prefix
-from hourglass.workflow.phase_arguments import parse_threshold
 
 Curve = Literal["bn254", "ecdsa"]
 CURVE_TYPES: dict[Curve, int] = {"ecdsa": 1, "bn254": 2}
 """The values of EigenLayer's `CurveType`. Zero means that an operator set has no curve yet."""
-
-
-def _parse_amount(value: object) -> object:
-    if isinstance(value, int) and not isinstance(value, bool):
-        return value
-    amount = parse_with_unit(value) if isinstance(value, str) else None
-    if amount is None:
-        raise ValueError(
-            "expected a whole number of the smallest unit, or an amount like 0.001 ether or 5 gwei"
-        )
-    return amount
-
-
-def _parse_threshold(value: str | int) -> int:
-    try:
-        return parse_threshold(value, "threshold")
-    except DefinitionError:
-        raise ValueError('expected a percentage such as "66.67%", or basis points such as 6667') from None
 
 
 def _accept_prefix(value: object) -> object:
@@ -74,9 +55,6 @@ def _check_api_url(value: str) -> str:
     return value
 
 
-_NUMBER_OR_TEXT = WithJsonSchema({"type": ["integer", "string"]})
-Amount = Annotated[int, Field(ge=0), BeforeValidator(_parse_amount), _NUMBER_OR_TEXT]
-Threshold = Annotated[int, Field(gt=0, le=10_000), BeforeValidator(_parse_threshold), _NUMBER_OR_TEXT]
 NonZeroAddress = Annotated[ChecksummedAddress, BeforeValidator(_accept_prefix), AfterValidator(_reject_zero)]
 AddressList = Annotated[tuple[NonZeroAddress, ...], AfterValidator(_reject_duplicates)]
 ApiUrl = Annotated[str, AfterValidator(_check_api_url)]

@@ -9,6 +9,7 @@ from pydantic import Field, ValidationError, field_validator, model_validator
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.urls import is_endpoint, socket_path
 from hourglass.reasons import Reason
+from hourglass.settings.quantities import Ether, Gwei
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home
 
 
@@ -196,7 +197,7 @@ class TransactionsConfig(StrictModel):
     """Maximum time to wait for a transaction to be mined, in seconds."""
     transaction_patience_s: float = Field(default=30.0, gt=0)
     """Seconds that a transaction may stay pending before it is replaced with the same nonce and a 12.5% higher fee."""
-    max_fee_gwei: float = Field(default=500.0, gt=0)
+    max_fee_gwei: Gwei = Field(default=500.0, gt=0)
     """Upper limit on a transaction's maximum fee per gas, in gwei. If you do not set it, an aggregator may offer 600
     to land a feed's urgent update, which a gas deposit reimburses.
     """
@@ -241,7 +242,7 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
     repeat work. An agent risks more, because it cannot revoke a signature. A reorg can change the inputs that it signed
     for, or remove the event that triggered the phase.
     """
-    budget_ether_per_day: float | None = Field(default=None, gt=0)
+    budget_ether_per_day: Ether | None = Field(default=None, gt=0)
     """Maximum ether that this process may spend on gas in any 24 hours. Rollup fees count, and the fee vault's
     reimbursements in ether are subtracted. At the limit, the node sends no new transactions (`spend_capped`) until
     earlier costs are 24 hours old. Default: no limit.

@@ -8,6 +8,7 @@ from pydantic import Field
 from hourglass.chain.config import ChainConfig, ConnectionConfig, TransactionsConfig
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.reasons import Reason
+from hourglass.settings.quantities import Ether
 from hourglass.settings.types import ChecksummedAddress
 
 DESTINATION_ADVICE = {
@@ -82,7 +83,7 @@ class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     """Address of the AVS's `Guard` on the destination chain. Default: the guard of `deliveries`."""
     key: KeyConfig | None = None
     """Key of the account that pays for gas on the destination chain. Default: the key used on the source chain."""
-    budget_ether_per_day: float = Field(default=0.1, gt=0)
+    budget_ether_per_day: Ether = Field(default=0.1, gt=0)
     """Maximum ether to spend on gas on the destination chain in any 24 hours, including rollup fees, after
     reimbursements from gas deposits.
     """

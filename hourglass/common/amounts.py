@@ -6,15 +6,35 @@ from fractions import Fraction
 
 ETHER_DECIMALS, GWEI_DECIMALS = 18, 9
 WEI_PER_ETHER, WEI_PER_GWEI = 10**18, 10**9
-UNITS = {"wei": 1, "gwei": WEI_PER_GWEI, "ether": WEI_PER_ETHER}
-AMOUNT = re.compile(r"(\d{1,40}(?:\.\d{1,40})?) ?(wei|gwei|ether)")
+UNITS = {"": 0, "wei": 0, "gwei": 9, "nano": 9, "nanoether": 9, "ether": 18}
+"""The decimals of each unit, under Foundry's names."""
+NUMBER = re.compile(
+    r"""(?P<sign>[+-]?)
+    (?:(?P<prefixed>0[xX][0-9a-fA-F]+|0[oO][0-7]+|0[bB][01]+)|(?P<decimal>\d{1,999}(?:\.\d{1,999})?))
+    (?:[eE](?P<exponent>[+-]?[0-9]{1,3}))?
+    \s*(?P<unit>[a-z]*)""",
+    re.VERBOSE,
+)
+
+
+def parse_number(text: str) -> tuple[Fraction, str] | None:
+    """Parse a number in Foundry's notation, such as 10, 0x10, 1e18 or `1.5 ether`.
+
+    Returns the exact value in the smallest unit, and the unit as written, which may be empty. Returns None for other
+    text.
+    """
+    found = NUMBER.fullmatch(text)
+    if found is None or found["unit"] not in UNITS:
+        return None
+    digits = Fraction(int(found["prefixed"], 0) if found["prefixed"] else found["decimal"])
+    value = digits * Fraction(10) ** (UNITS[found["unit"]] + int(found["exponent"] or 0))
+    return -value if found["sign"] == "-" else value, found["unit"]
 
 
 def parse_with_unit(text: str) -> int | None:
-    """Return the wei of an amount such as `0.5 ether`, or None if it has no unit or is a fraction of a wei."""
-    matched = AMOUNT.fullmatch(text)
-    amount = Fraction(matched[1]) * UNITS[matched[2]] if matched else None
-    return None if amount is None or amount.denominator != 1 else int(amount)
+    """Return the wei of an amount such as `0.5 ether`, or None if it has no unit or is no uint256."""
+    wei, unit = parse_number(text) or (Fraction(0), "")
+    return int(wei) if unit and wei.denominator == 1 and 0 <= wei < 2**256 else None
 
 
 def format_units(amount: int, decimals: int, digits: int | None = None) -> str:

@@ -6,6 +6,7 @@ from pydantic import Field, field_validator
 
 from hourglass.chain.endpoints.urls import is_http
 from hourglass.monitoring.alerts.rules import RULES
+from hourglass.settings.quantities import Ratio
 from hourglass.settings.types import FilePath, StrictModel
 
 
@@ -25,7 +26,7 @@ class TracingConfig(StrictModel):
     """The collector's URL without `/v1/traces`, like http://127.0.0.1:4318."""
     headers_file: FilePath | None = None
     """A file with HTTP headers for the collector, one per line, like `Authorization: Bearer …`."""
-    sample_ratio: float = Field(default=1.0, gt=0, le=1)
+    sample_ratio: Ratio = 1.0
     """The fraction of executions to trace. Nodes with the same ratio sample the same executions."""
     service_name: str | None = None
     """This node's name in traces. Default: hourglass-agent or hourglass-aggregator."""

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from hourglass.common.amounts import parse_number
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, encode, parse_type
@@ -18,15 +19,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, to_address
 
 DELIMITERS = ",)]"
 QUOTES = "\"'"
-NUMBER = re.compile(
-    r"""(?P<sign>[+-]?)
-    (?:(?P<prefixed>0[xX][0-9a-fA-F]+|0[oO][0-7]+|0[bB][01]+)|(?P<whole>[0-9]+)(?:\.(?P<fraction>[0-9]+))?)
-    (?:[eE](?P<exponent>[+-]?[0-9]{1,3}))?
-    \s*(?P<unit>[a-z]*)""",
-    re.VERBOSE,
-)
-UNITS = {"": 0, "wei": 0, "gwei": 9, "nano": 9, "nanoether": 9, "ether": 18}
-"""Maps each unit, such as `ether`, to its number of decimals."""
+PLAIN_DECIMAL = re.compile(r"[+-]?[0-9]+\.[0-9]+")
 HEX = re.compile(r"0[xX](?:[0-9a-fA-F]{2})*|(?:[0-9a-fA-F]{2})+")
 
 
@@ -139,16 +132,13 @@ def _parse_scalar(name: str, word: str) -> Any:
 
 
 def _parse_number(word: str) -> int:
-    found = NUMBER.fullmatch(word)
-    if found is None or found["unit"] not in UNITS:
+    if not word.isascii() or (parsed := parse_number(word)) is None:
         raise ValueError(f"{word!r} is not a number: write 10, 0x10, 1e18 or 1.5 ether")
-    fraction = found["fraction"] or ""
-    zeros = UNITS[found["unit"]] + int(found["exponent"] or 0) - len(fraction)
-    if zeros < 0:
-        raise ValueError(f"{word!r} is not a whole number")
-    digits = int(found["prefixed"], 0) if found["prefixed"] else int(found["whole"] + fraction)
-    number: int = int(found["sign"] + "1") * digits * 10**zeros
-    return number
+    number, _ = parsed
+    # Whoever writes 1.0 probably means a whole token, not one wei.
+    if number.denominator != 1 or PLAIN_DECIMAL.fullmatch(word):
+        raise ValueError(f"{word!r} is not a whole number: an amount needs its unit, as in 1.5 ether")
+    return int(number)
 
 
 def _parse_bytes(word: str, size: str) -> bytes:

@@ -6,24 +6,21 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
+from hourglass.settings.doubts import explain_variable_reference, has_variable_reference
 from hourglass.settings.model_fields import (
     SettingPath,
     annotation_at,
     field_names,
+    format_safe_path,
     format_setting_path,
     section_model,
     suggest_setting,
 )
-from hourglass.settings.raw_settings import RawSettings, iter_strings
+from hourglass.settings.raw_settings import FileLocation, RawSettings, iter_strings
 from hourglass.settings.variables import NESTING_SEPARATOR, variable_name
 
 MAX_REPORTED_ERRORS = 10
 """Maximum number of invalid settings reported at once."""
-SAFE_NAME_PATTERN = re.compile(r"[\w-]{1,42}")
-"""Matches text that is safe to print as a setting's name in an error.
-
-The length limit allows an address and excludes a private key.
-"""
 PYDANTIC_SUBJECT_PATTERN = re.compile(r"^\w+ (?=should )")
 """Matches the first word of a pydantic error message, such as "Input" in "Input should be a valid list"."""
 TYPE_ERROR_MESSAGES: dict[str, str] = {
@@ -42,6 +39,8 @@ def error_texts(error: ValidationError, given: RawSettings, model: type[BaseMode
     """Return one message per invalid setting, up to `MAX_REPORTED_ERRORS`."""
     errors = error.errors(include_url=False)
     messages = [_format_error(detail, given, model) for detail in errors[:MAX_REPORTED_ERRORS]]
+    if given.file is not None and given.text is not None and (space := given.text.invisible_space):
+        messages.insert(0, f"{FileLocation(given.file, space.place)}: {space.problem}.")
     return (
         messages
         if len(errors) <= MAX_REPORTED_ERRORS
@@ -51,13 +50,20 @@ def error_texts(error: ValidationError, given: RawSettings, model: type[BaseMode
 
 def _format_error(error: Any, given: RawSettings, model: type[BaseModel]) -> str:
     path: SettingPath = tuple(part for part in error["loc"] if part != "[key]")
-    name = f"`{_format_safe_path(path)}`" if path else "this"
+    name = f"`{format_safe_path(path)}`" if path else "this"
     match error["type"]:
         case "extra_forbidden":
             return f"{given.nearest_origin(path)}: {_format_unknown_setting(path, model)}"
         case "missing":
             remedy = f"set {_variable_hint(model, path)}" if given.file is None else "add it there"
             return f"{given.nearest_origin(path)}: {name} is missing: {remedy}."
+        case _ if path and has_variable_reference(error["input"]):
+            return f"{given.nearest_origin(path)}: {name} {explain_variable_reference(given, model, path)}."
+        case _ if given.text is not None and (line := given.text.find_closing_quote(path)):
+            return (
+                f"{given.nearest_origin(path)}: the quote that opens the value of {name} closes only in line {line}: "
+                "add the missing quotes."
+            )
         case "value_error":
             # A rule that spans several settings may fail because of an environment variable, so name those variables.
             changed = ", ".join(given.overrides_in_section(path)) if given.file else ""
@@ -83,17 +89,11 @@ def _format_unknown_setting(path: SettingPath, model: type[BaseModel]) -> str:
     suggestion = suggest_setting(model, path)
     if suggestion is not None:
         return (
-            f"unknown setting `{_format_safe_path(path)}`; did you mean `{format_setting_path(suggestion)}`?"
+            f"unknown setting `{format_safe_path(path)}`; did you mean `{format_setting_path(suggestion)}`?"
         )
     return (
-        f"unknown setting `{_format_safe_path(path)}`; there are "
+        f"unknown setting `{format_safe_path(path)}`; there are "
         f"{', '.join(field_names(annotation_at(model, path[:-1])))}."
-    )
-
-
-def _format_safe_path(path: SettingPath) -> str:
-    return format_setting_path(
-        tuple(part if SAFE_NAME_PATTERN.fullmatch(str(part)) else "…" for part in path)
     )
 
 

@@ -1,8 +1,10 @@
 """Loads and validates settings. Errors give the location of the invalid setting and how to fix it."""
 
 import os
-from collections.abc import Collection, Iterator, Mapping
+import sys
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
+from functools import lru_cache
 from pathlib import Path
 from typing import TypeVar
 
@@ -11,6 +13,7 @@ from pydantic import BaseModel, ValidationError
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError
 from hourglass.secrets.files import decode_text
+from hourglass.settings.doubts import find_doubts
 from hourglass.settings.model_fields import SettingPath, iter_setting_values, setting_name
 from hourglass.settings.raw_settings import FileLocation, RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
@@ -19,6 +22,7 @@ from hourglass.settings.yaml_text import YamlText, YamlTextError
 Model = TypeVar("Model", bound=BaseModel)
 
 DISABLE_PLUGINS_ENV_VAR = "PYDANTIC_DISABLE_PLUGINS"
+MAX_REMEMBERED_WARNINGS = 256
 
 log = Logger()
 
@@ -33,7 +37,7 @@ def load_node_settings(path: Path | None, model: type[Model]) -> Model:
     given = read_raw_node_settings(path, model, os.environ)
     for ignored in given.ignored_variables:
         log.warning("a variable has no effect", variable=ignored.variable, advice=ignored.problem)
-    return check_settings(given, model)
+    return check_settings(given, model, lambda text: log.warning("a setting may be a mistake", advice=text))
 
 
 def read_raw_node_settings(
@@ -93,16 +97,29 @@ def explain_misread_numbers(given: RawSettings, within: SettingPath = ()) -> lis
     ]
 
 
-def check_settings(given: RawSettings, model: type[Model]) -> Model:
-    """Validate raw settings against the model. Raises ConfigError(INVALID_CONFIG)."""
+@lru_cache(MAX_REMEMBERED_WARNINGS)
+def _print_once(warning: str) -> None:
+    """Print a warning, although commands hide log lines. One command may load a file several times."""
+    sys.stderr.write(f"! {warning}\n")
+
+
+def check_settings(
+    given: RawSettings, model: type[Model], warn: Callable[[str], None] = _print_once
+) -> Model:
+    """Validate raw settings, and pass each doubt about a valid one to `warn`. Raises ConfigError(INVALID_CONFIG)."""
     try:
         with _disable_pydantic_plugins():
-            return model.model_validate(given.values)
+            settings = model.model_validate(given.values)
     except ValidationError as error:
         from hourglass.settings.error_texts import error_texts
 
         # Drop the original exception, because it contains the values, which may be secret.
         raise _settings_error(error_texts(error, given, model)) from None
+    # Settings that the product has assembled itself have no place to which a warning could point.
+    if given.file is not None or given.variables:
+        for doubt in find_doubts(given, settings):
+            warn(doubt)
+    return settings
 
 
 @contextmanager

@@ -1,5 +1,6 @@
 """Inspects a settings model's type annotations to find its sections, lists, maps and scalar values."""
 
+import re
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 from types import UnionType
@@ -9,11 +10,23 @@ from pydantic import BaseModel
 
 SettingPath = tuple[str | int, ...]
 """The names and list indexes that lead to a setting."""
+SAFE_NAME_PATTERN = re.compile(r"[\w-]{1,42}")
+"""Matches text that is safe to print as a setting's name in an error.
+
+The length limit allows an address and excludes a private key.
+"""
 
 
 def format_setting_path(path: SettingPath) -> str:
     """Format a setting's path as the documentation writes it, for example `operator_sets[0].avs`."""
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).removeprefix(".")
+
+
+def format_safe_path(path: SettingPath) -> str:
+    """Like `format_setting_path`, but hide each name that could be a secret."""
+    return format_setting_path(
+        tuple(part if SAFE_NAME_PATTERN.fullmatch(str(part)) else "…" for part in path)
+    )
 
 
 def setting_name(path: SettingPath) -> str:

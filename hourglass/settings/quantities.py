@@ -5,10 +5,19 @@ its type states, or is refused. No error quotes the value, and none advises a sp
 """
 
 from contextlib import suppress
+from dataclasses import dataclass
 from fractions import Fraction
-from typing import Annotated, NewType
+from typing import Annotated, Any, NewType
 
-from pydantic import BeforeValidator, Field, TypeAdapter, ValidationError, WithJsonSchema
+from pydantic import (
+    BeforeValidator,
+    Field,
+    GetJsonSchemaHandler,
+    TypeAdapter,
+    ValidationError,
+    WithJsonSchema,
+)
+from pydantic_core import CoreSchema
 
 from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI, parse_with_unit
 from hourglass.errors import DefinitionError
@@ -108,7 +117,21 @@ def _to_basis_points(value: object) -> object:
 
 
 _INTEGER_OR_TEXT = WithJsonSchema({"type": ["integer", "string"]})
-_NUMBER_OR_TEXT = WithJsonSchema({"type": ["number", "string"]})
+_PERCENTAGE, _AMOUNT = "% *$", "(wei|nano|ether)$"
+
+
+@dataclass(frozen=True, slots=True)
+class _OrText:
+    """Widens a number's JSON schema to texts that match a pattern, and keeps its range."""
+
+    pattern: str
+
+    def __get_pydantic_json_schema__(
+        self, schema: CoreSchema, handler: GetJsonSchemaHandler
+    ) -> dict[str, Any]:
+        number = handler(schema)
+        return number | {"type": [number["type"], "string"], "pattern": self.pattern}
+
 
 Amount = Annotated[int, Field(ge=0), BeforeValidator(parse_amount), _INTEGER_OR_TEXT]
 """Wei, or a token's smallest unit: `0.5 ether`, `20 gwei` or an integer."""
@@ -116,9 +139,9 @@ AmountWithUnit = Annotated[Wei, BeforeValidator(parse_amount_with_unit), WithJso
 """Wei, where a bare number could as well mean ether, as on the command line."""
 Stake = Annotated[int, Field(ge=0, lt=2**256), BeforeValidator(parse_stake), _INTEGER_OR_TEXT]
 """A project's `Amount` of stake, in which `1 ether` is 10^18 shares."""
-Gwei = Annotated[float, BeforeValidator(_to_gwei), _NUMBER_OR_TEXT]
+Gwei = Annotated[float, BeforeValidator(_to_gwei), _OrText(_AMOUNT)]
 """An amount in a setting whose name says that a bare number is gwei."""
-Ether = Annotated[float, BeforeValidator(_to_ether), _NUMBER_OR_TEXT]
+Ether = Annotated[float, BeforeValidator(_to_ether), _OrText(_AMOUNT)]
 """An amount in a setting whose name says that a bare number is ether."""
 
 Duration = Annotated[
@@ -135,7 +158,7 @@ DurationWithUnit = Annotated[
 
 Share = Annotated[int, BeforeValidator(parse_share), _INTEGER_OR_TEXT]
 """Basis points from 1 to 10,000: `66.67%` or 6667."""
-BasisPoints = Annotated[int, Field(ge=0), BeforeValidator(_to_basis_points), _INTEGER_OR_TEXT]
+BasisPoints = Annotated[int, Field(ge=0), BeforeValidator(_to_basis_points), _OrText(_PERCENTAGE)]
 """A share in a setting whose name says that a bare number is basis points."""
-Ratio = Annotated[float, Field(gt=0, le=1), BeforeValidator(_to_ratio), _NUMBER_OR_TEXT]
+Ratio = Annotated[float, Field(gt=0, le=1), BeforeValidator(_to_ratio), _OrText(_PERCENTAGE)]
 """A share above 0 and at most 1: `25%` or 0.25."""

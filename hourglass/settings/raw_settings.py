@@ -35,6 +35,8 @@ class RawSettings:
     """The name of the environment variable that overrides each setting, by setting path."""
     ignored_variables: tuple[IgnoredVariable, ...] = ()
     """Environment variables that look like settings but have no effect."""
+    allows_overrides: bool = False
+    """True for a node's settings, which environment variables can override."""
 
     def with_overrides(self, environment: Mapping[str, str], model: type[BaseModel]) -> "RawSettings":
         """Return a copy of these settings with the environment variable overrides applied."""
@@ -51,7 +53,7 @@ class RawSettings:
         # A variable referenced by a setting, such as the value of `password_env`, is not itself a setting.
         named = set(iter_strings(values))
         unfit = [ignored for ignored in unfit if ignored.variable not in named]
-        return RawSettings(values, self.file, self.text, variables, tuple(unfit))
+        return RawSettings(values, self.file, self.text, variables, tuple(unfit), allows_overrides=True)
 
     def origin(self, path: SettingPath) -> FileLocation | str | None:
         """Return the file location or environment variable that sets `path`, or None if the default applies."""
@@ -79,16 +81,18 @@ class RawSettings:
 
 def iter_strings(values: object) -> Iterator[str]:
     """Yield every string in a nested structure. Nodes shared through YAML aliases are visited once."""
-    pending, seen = [values], set()
+    return (value for _, value in iter_leaves(values) if isinstance(value, str))
+
+
+def iter_leaves(values: object) -> Iterator[tuple[SettingPath, object]]:
+    """Yield the path and value of every scalar. Blocks shared through YAML aliases are visited once."""
+    pending: list[tuple[SettingPath, object]] = [((), values)]
+    seen = set()
     while pending:
-        value = pending.pop()
-        if id(value) in seen:
-            continue
-        seen.add(id(value))
-        match value:
-            case str():
-                yield value
-            case dict():
-                pending.extend(value.values())
-            case list():
-                pending.extend(value)
+        path, value = pending.pop()
+        if not isinstance(value, dict | list):
+            yield path, value
+        elif id(value) not in seen:
+            seen.add(id(value))
+            parts = list(value.items() if isinstance(value, dict) else enumerate(value))
+            pending += [((*path, name), part) for name, part in reversed(parts)]

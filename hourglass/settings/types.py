@@ -10,6 +10,8 @@ from hourglass.workflow.durations import PATTERN, parse_duration
 from hourglass.workflow.identifiers import Address, ChecksumError
 
 SECONDS_SUFFIX = "_s"
+RANGE_KEYWORDS = {"gt": "exclusiveMinimum", "ge": "minimum", "lt": "exclusiveMaximum", "le": "maximum"}
+"""Pydantic writes the range of a type with its own parser under these names, which JSON Schema ignores."""
 
 
 def _duration_to_seconds(value: object) -> object:
@@ -24,21 +26,22 @@ def _duration_to_seconds(value: object) -> object:
     return value  # pydantic reads a plain number
 
 
-def _allow_durations(schema: dict[str, Any]) -> None:
-    """Extend a model's JSON schema so that fields in seconds also accept durations such as "1h30m". Editors and Helm
-    validate settings with this schema.
+def _complete_schema(schema: dict[str, Any]) -> None:
+    """Extend a model's JSON schema so that fields in seconds also accept durations such as "1h30m", and every range
+    has its standard keyword. Editors and Helm validate settings with this schema.
     """
 
-    def widen(part: dict[str, Any]) -> None:
-        if part.get("type") in ("number", "integer"):
+    def complete(part: dict[str, Any], is_duration: bool) -> None:
+        if is_duration and part.get("type") in ("number", "integer"):
             part.update(type=[part["type"], "string"], pattern=PATTERN)
+        for name in RANGE_KEYWORDS.keys() & part.keys():
+            part[RANGE_KEYWORDS[name]] = part.pop(name)
         for inner in (*part.get("anyOf", ()), part.get("additionalProperties")):
             if isinstance(inner, dict):
-                widen(inner)
+                complete(inner, is_duration)
 
     for name, setting in schema.get("properties", {}).items():
-        if name.endswith(SECONDS_SUFFIX):
-            widen(setting)
+        complete(setting, name.endswith(SECONDS_SUFFIX))
 
 
 class StrictModel(BaseModel):
@@ -48,7 +51,7 @@ class StrictModel(BaseModel):
     """
 
     model_config = ConfigDict(
-        frozen=True, extra="forbid", defer_build=True, json_schema_extra=_allow_durations
+        frozen=True, extra="forbid", defer_build=True, json_schema_extra=_complete_schema
     )
 
     @field_validator("*", mode="before")
@@ -71,6 +74,12 @@ def normalize_address(text: str) -> str:
         return str(Address.parse(text))
     except ChecksumError:
         raise ValueError("invalid checksum (EIP-55); copy the address again") from None
+    except ValueError:
+        if not text.startswith(("0x", "0X")):
+            raise
+        raise ValueError(
+            f"expected 0x and 40 hexadecimal digits, got 0x and {len(text) - 2} characters that are not an address"
+        ) from None
 
 
 FilePath = Annotated[Path, AfterValidator(lambda path: Path(expand_home(str(path))))]

@@ -1,6 +1,7 @@
 """Parses YAML and records the position of each setting."""
 
 import re
+import unicodedata
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -30,10 +31,15 @@ NUMBER_TAGS = ("tag:yaml.org,2002:int", "tag:yaml.org,2002:float")
 NOT_DECIMAL = re.compile(r"[+-]?(?:0[0_]*[1-7]_*[0-7][0-7_]*|[0-9_]+:[0-9:._]+)")
 """Matches the numbers that YAML 1.1 reads in base 8 or 60, such as 0500 and 48:00, unless the base has no effect."""
 QUOTED = re.compile(r"""'[^']*'|"[^"]*\"""")
+SWALLOWED_NAME = re.compile(r"\s(?:\w+:|-)(?:\s|$)")
 TYPOGRAPHIC_QUOTES = "“”„‟«»‘’‚‛"
 """Quotes that word processors and chat apps substitute for straight quotes. YAML treats them as ordinary characters."""
 TAB_ERROR_MESSAGE = "found character '\\t' that cannot start any token"
 """The error message that PyYAML gives for a tab character."""
+INVISIBLE = "\u00a0\u1680\u2000-\u200d\u202f\u205f\u2060\u3000"
+"""No-break, zero-width and other spaces from web pages and chat apps. YAML treats them as ordinary characters."""
+INVISIBLE_IN_SYNTAX = re.compile(rf"(?m)^[ -]*+(?:[\w.-]++ *+:? *+)?([{INVISIBLE}])")
+"""Matches such a space in a line's indentation, or next to the colon after its name."""
 
 
 class YamlTextError(Exception):
@@ -59,6 +65,8 @@ class YamlText:
 
     values: object
     _root: yaml.Node | None
+    invisible_space: YamlTextError | None = None
+    """An unusual space that left the text valid YAML, but may be the reason why its settings are invalid."""
 
     @classmethod
     def read(cls, text: str) -> "YamlText":
@@ -67,7 +75,8 @@ class YamlText:
             loader = _Loader(text)
             try:
                 root = loader.get_single_node()
-                return cls(None if root is None else loader.construct_document(root), root)
+                values = None if root is None else loader.construct_document(root)
+                return cls(values, root, find_invisible_space(text))
             finally:
                 loader.dispose()
         except YAML_ERRORS as error:
@@ -76,6 +85,16 @@ class YamlText:
                 problem = "a tab is used for indentation, and YAML allows only spaces"
             mark = getattr(error, "problem_mark", None)
             place = None if mark is None else _to_position(mark)
+            # The parser fails only in a later line.
+            if invisible := find_invisible_space(text, place):
+                raise invisible from None
+            opened = getattr(error, "context_mark", None)
+            if (
+                getattr(error, "context", None) == "while scanning a quoted scalar"
+                and "end of" in problem
+                and opened
+            ):
+                problem, place = "this quote is never closed", _to_position(opened)
             # Drop the original exception, because it quotes lines that may contain secrets.
             raise YamlTextError(QUOTED.sub(_redact_quoted, problem), place) from None
 
@@ -87,6 +106,14 @@ class YamlText:
     def raw_value(self, path: "SettingPath") -> object:
         """Return a setting with all scalars as their source strings, without type conversion. None if it is missing."""
         return _raw_value(self._find_node(path)[1])
+
+    def find_closing_quote(self, path: "SettingPath") -> int | None:
+        """Return the line in which a setting's quoted value ends, if the value swallowed another setting's name."""
+        node = self._find_node(path)[1]
+        if not isinstance(node, yaml.ScalarNode) or node.style not in ("'", '"'):
+            return None
+        has_swallowed = node.end_mark.line > node.start_mark.line and SWALLOWED_NAME.search(node.value)
+        return node.end_mark.line + 1 if has_swallowed else None
 
     def find_misread_numbers(self, within: "SettingPath" = ()) -> list[tuple[TextPosition, str, object]]:
         """Return the position, text and value of each number that looks decimal or like a time, but is neither."""
@@ -185,6 +212,17 @@ class _Loader(yaml.SafeLoader):
                     )
                 seen.add(key.value)
         return node
+
+
+def find_invisible_space(text: str, until: TextPosition | None = None) -> YamlTextError | None:
+    """Return the error for the first unusual space in the place of a plain one, at most in the line of `until`."""
+    if (found := INVISIBLE_IN_SYNTAX.search(text)) is None:
+        return None
+    place = TextPosition(text.count("\n", 0, found.start()) + 1, found.end() - found.start())
+    if until is not None and place.line > until.line:
+        return None
+    name = unicodedata.name(found[1]).lower()
+    return YamlTextError(f"this character is a {name} (U+{ord(found[1]):04X}); use a plain space", place)
 
 
 def _raw_value(node: yaml.Node | None) -> object:

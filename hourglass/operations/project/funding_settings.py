@@ -1,38 +1,21 @@
 """The `funding` of `hourglass.yaml`: the deposits that `release publish` pays once, and their spending limits."""
 
-from typing import Annotated, NewType, Self
+from typing import Annotated, Self
 
-from pydantic import BeforeValidator, Field, WithJsonSchema, model_validator
+from pydantic import Field, model_validator
 
-from hourglass.common.amounts import parse_with_unit
+from hourglass.settings.quantities import AmountWithUnit, Wei
 from hourglass.settings.types import StrictModel
 
-
-def _parse_wei(value: object) -> int:
-    # A bare number could mean ether, as on the command line, or wei, as in the AVS file.
-    wei = parse_with_unit(value) if isinstance(value, str) else None
-    if wei is None:
-        raise ValueError("expected an amount with a unit, such as 0.5 ether or 20 gwei")
-    return wei
-
-
-AmountWithUnit = NewType("AmountWithUnit", int)
-Wei = Annotated[
-    AmountWithUnit, Field(lt=2**96), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})
-]
-GasPrice = Annotated[
-    AmountWithUnit, Field(gt=0, lt=2**64), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})
-]
-
-DailyBudget = Annotated[
-    AmountWithUnit, Field(gt=0, lt=2**80), BeforeValidator(_parse_wei), WithJsonSchema({"type": "string"})
-]
+Funds = Annotated[AmountWithUnit, Field(lt=2**96)]
+GasPrice = Annotated[AmountWithUnit, Field(gt=0, lt=2**64)]
+DailyBudget = Annotated[AmountWithUnit, Field(gt=0, lt=2**80)]
 
 
 class ChainFunding(StrictModel):
     """The deposit and daily budget on a destination chain."""
 
-    deposit: Wei
+    deposit: Funds
     """The ether that the chain's gas deposit gets once, such as 0.2 ether."""
     per_day: DailyBudget | None = None
     """The most that the gas deposit pays per day (UTC). Initially a tenth of the deposit."""
@@ -41,11 +24,11 @@ class ChainFunding(StrictModel):
 class Budget(StrictModel):
     """One account's deposit and limits. A limit that you omit keeps its value in an existing account."""
 
-    deposit: Wei = AmountWithUnit(0)
+    deposit: Funds = Wei(0)
     """The ether that a new account gets, in addition to `funding.deposit`. An existing account is never topped up.
     Without this setting, `funding.deposit` pays for the account.
     """
-    per_day: Wei | None = None
+    per_day: Funds | None = None
     """The most that the account pays per day (UTC). Initially a tenth of the deposit, or all of it for renewals. A
     schedule gets at least enough for a busy day. If the balance pays for a schedule, this counts only the gas of its
     starts, and only an event schedule has a default.
@@ -62,7 +45,7 @@ class GasBudget(Budget):
     """The most gas that one paid call may use. Initially as with `hourglass gas cover`."""
     interval_s: int | None = Field(default=None, ge=0, lt=2**32)
     """The minimum time between a feed's paid updates. Initially as with `hourglass gas cover`."""
-    reserve: Wei | None = None
+    reserve: Funds | None = None
     """The part of the deposit that each guarded feed keeps for halts and moves of over 10 %, which it pays at any gas
     price and on top of `per_day`. Initially as with `hourglass gas cover`.
     """
@@ -71,7 +54,7 @@ class GasBudget(Budget):
 class FundingConfig(StrictModel):
     """The creator's funds for running the project. Most projects need only `deposit` and `per_day`."""
 
-    deposit: Wei | None = None
+    deposit: Funds | None = None
     """The ether that pays for the project on the source chain, such as 1 ether. It is paid once, into the creator's
     balance in the fee vault. If the project has feeds there, their gas deposit gets three quarters.
     """
