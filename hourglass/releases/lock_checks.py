@@ -15,7 +15,7 @@ from hourglass.reasons import Reason
 from hourglass.releases.lock_files import Lock
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.requirements import OWN_PACKAGE, REQUIREMENTS
-from hourglass.releases.text import quoted
+from hourglass.releases.text import describe_toml_error, quoted
 from hourglass.secrets.files import decode_text
 
 PYPROJECT = "pyproject.toml"
@@ -137,7 +137,7 @@ def check_declared(lock: Lock, pyproject: bytes, python: str) -> Iterator[str]:
             if platform.needs(requirement.marker) and not _is_locked(requirement, lock.dependencies, platform)
         ]
     except (ValueError, TypeError, AttributeError) as error:
-        yield f"{PYPROJECT} is not valid ({type(error).__name__}), so its dependencies were not checked."
+        yield f"{PYPROJECT} is not valid, so its dependencies were not checked: {describe_toml_error(error)}."
         return
     if unlocked:
         state = f"{lock.file} does not lock" if lock.file else "the project has no lock file for"

@@ -19,7 +19,7 @@ from hourglass.releases.group_markers import resolve_groups
 from hourglass.releases.limits import MAX_MARKER_LENGTH
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.requirements import OWN_PACKAGE, REQUIREMENTS, parse_requirements
-from hourglass.releases.text import quoted
+from hourglass.releases.text import describe_toml_error, quoted
 from hourglass.secrets.files import decode_text
 
 UV_LOCK, PYLOCK = "uv.lock", "pylock.toml"
@@ -59,7 +59,7 @@ def parse_lock(file: str, data: bytes) -> Lock:
     except ReleaseError as error:
         raise _not_locked(f"{file}: {error.detail}") from None
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-        raise _not_locked(f"{file} is not a valid lock file ({type(error).__name__}).") from None
+        raise _not_locked(f"{file} is not a valid lock file: {describe_toml_error(error)}.") from None
 
 
 def _parse_uv_lock(lock: Table) -> Lock:

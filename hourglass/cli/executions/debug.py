@@ -256,6 +256,5 @@ def _format_verdict(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any
         "stake": stake if answers.is_complete else "not known",
         "signatures": signatures,
         "time": f"{format_timestamp(attempt.started_at)} to {format_timestamp(attempt.deadline)} "
-        "({attempt.deadline - attempt.started_at} "
-        f"s){reported}",
+        f"({attempt.deadline - attempt.started_at} s){reported}",
     }
