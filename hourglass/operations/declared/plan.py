@@ -11,6 +11,7 @@ from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.creating import CreatedSchedule
 from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
 from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.schedules import Schedule
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,9 +22,13 @@ class Step:
     description: str
     """The change, with every amount and immutable choice. Consent is given to this text."""
     apply: Callable[[], Awaitable[object]] | None
-    """Makes the change once the release is registered. None if the registration itself makes it."""
+    """Makes the change once the release is registered. None if the switch to the release makes it."""
     wei: int = 0
     """The ether that the step takes from the creator's account, without gas."""
+    cancels: bool = False
+    """True if the step cancels executions. It reverts once they have ended, so a Safe gets it in a separate part."""
+    is_routine: bool = False
+    """True if the step is part of every publication, or an option requests it. See `Confirm`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +53,14 @@ class Plan:
     started: list[ExecutionId] = field(default_factory=list)
     funding: FundingReview | None = None
     """The forecast, if a balance in the fee vault pays for the executions."""
+    repairs: list[Callable[[], Awaitable[object]]] = field(default_factory=list)
+    """Calls that precede the steps, and send a transaction only to finish a step that an earlier run began."""
+    ending: set[Address] = field(default_factory=set)
+    """The schedules that the steps end."""
+    new_timings: dict[str, list[Schedule]] = field(default_factory=dict)
+    """The timed schedules that the steps create, by workflow."""
+    dropped: set[ExecutionId] = field(default_factory=set)
+    """The streams that the steps cancel, which therefore need no handover."""
 
     def deposits(self) -> dict[int, int]:
         """Return the wei that the steps pay, for each chain on which they pay any."""

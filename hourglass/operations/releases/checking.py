@@ -25,6 +25,7 @@ from hourglass.releases.lock_checks import (
 )
 from hourglass.releases.lock_files import UV_LOCK, Lock
 from hourglass.releases.manifest import Dependency
+from hourglass.releases.pattern_checks import check_patterns
 from hourglass.releases.requirements import REQUIREMENTS
 from hourglass.releases.selection import read_lock
 from hourglass.releases.source_checks import Use, candidate_paths, find_uses
@@ -52,9 +53,11 @@ async def check_bundle(
     def warn(text: str) -> None:
         progress.note(f"! {text}")
 
-    python, lock = load_project(folder).release.python, read_lock(folder)
+    config, lock = load_project(folder).release, read_lock(folder)
+    python = config.python
     uses = find_uses(bundle.files, (entry.path for entry in bundle.manifest.workflows), python)
     for warning in (
+        *check_patterns(folder, config, bundle.files),
         *_check_ignored(folder, bundle),
         *_check_lock(folder, lock, python),
         *_check_paths(folder, bundle, uses.paths),

@@ -421,11 +421,11 @@ class EvmSchedules(LogBasedSchedules):
         return share_balances(refined)
 
     async def add_trigger_names(self, overview: ScheduleOverview) -> ScheduleOverview:
-        """Add the names of the workflow and phase whose results trigger the schedule."""
+        """Add the names of the workflow and phase whose results trigger the schedule, and its minimum value."""
         if overview.awaits is None:
             return overview
         return replace(
-            overview,
+            await self._with_minimum_value(overview),
             starts=await describe_trigger_with_names(
                 self.chain, overview.awaits.emitter, overview.awaits.topics
             ),

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
@@ -15,6 +15,7 @@ from hourglass.workflow.starting_event import (
     upstream_trust_of,
 )
 
+MAX_NUMBER_BYTES = 12
 MAX_PAGES = 100
 """Maximum number of block ranges to search for a workflow's name. Together, the ranges cover at least a million blocks.
 """
@@ -32,6 +33,29 @@ def describe_trigger(emitter: Address, topics: tuple[bytes | None, ...], name: s
         upstream_trust_of(topics),
     )
     return text if trust is None else f"{text}, under policy {trust.policy}"
+
+
+def describe_filter(topics: tuple[bytes | None, ...], at_least: int | None) -> str:
+    """Describe the conditions that `describe_trigger` omits, so that two schedules of one emitter can be told apart."""
+    if is_phase_result_log(topics):
+        trust = upstream_trust_of(topics)
+        return f"payload hash 0x{trust.payload_hash.hex()}" if trust and trust.payload_hash else ""
+    parts = [
+        f"indexed argument {index} is {_format_topic(topic)}"
+        if index
+        else f"signature 0x{topic[:SELECTOR_BYTES].hex()}"
+        for index, topic in enumerate(topics)
+        if topic is not None
+    ]
+    return ", ".join([*parts, *([f"at least {at_least}"] if at_least else [])])
+
+
+def _format_topic(topic: bytes) -> str:
+    """Return a topic as the type that its size suggests, because a schedule does not store the event's types."""
+    size = len(topic.lstrip(b"\0"))
+    if size <= MAX_NUMBER_BYTES:
+        return str(int.from_bytes(topic, "big"))
+    return str(Address(topic[-ADDRESS_BYTES:])) if size <= ADDRESS_BYTES else f"0x{topic.hex()}"
 
 
 async def describe_trigger_with_names(
