@@ -1,4 +1,4 @@
-"""The client's methods that set up a service: its schedules, trust policies and feeds."""
+"""The client's methods that set up a service: its schedules, trust policies and feeds, and that close it."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -7,6 +7,7 @@ from typing import Any
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.client.execution import resolve_phase_index
+from hourglass.operations.closing.outcome import Closing
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import ConsumerDeployer
 from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
@@ -51,7 +52,7 @@ class DeployedSchedule:
 
 
 class ServiceMethods(ABC):
-    """The part of `Client` that creates schedules and deploys policies and feeds."""
+    """The part of `Client` that creates schedules, deploys policies and feeds, and closes services."""
 
     @property
     @abstractmethod
@@ -125,6 +126,41 @@ class ServiceMethods(ABC):
             DeployedSchedule(each.address, each.overview.starts, each.is_new, each.overview.balance_wei)
             for each in created.schedules
         ]
+
+    async def close_service(self, *workflows: Workflow | str, dry_run: bool = False) -> Closing:
+        """Stop workflows on every chain, and return their money, as `hourglass release close` does.
+
+        Ends their schedules, cancels their running executions, and withdraws every deposit and refund. Money that the
+        account's other services share stays. Call the method again at `collect_at`, or after an interruption.
+
+        Args:
+            *workflows: The account's workflows, or their names. Defaults to the current project's workflows.
+            dry_run: Only make the plan, and send nothing.
+
+        Returns:
+            What was returned, is pending or stays. Check its `failures`, because an error on one chain does not stop
+            the others.
+
+        Raises:
+            ConfigError: The client is read-only or not from `from_network`, or a workflow is not registered.
+            ChainError: The source chain cannot be read.
+
+        Example:
+            ```python
+            closing = await client.close_service(oracle)
+            print(closing.pending, closing.collect_at)
+            ```
+        """
+        from hourglass.operations.closing.service import close_workflows
+
+        payer = self._payer
+        if payer.network.chain.schedules is None:
+            raise invalid_config_error(
+                "The client lacks the address of the Schedules contract, so it would leave schedules running: use "
+                "`Client.from_network` with a file that has `chain.schedules`."
+            )
+        names = [workflow if isinstance(workflow, str) else workflow.name for workflow in workflows]
+        return await close_workflows(payer, names, dry_run=dry_run)
 
     async def deploy_policy(
         self,

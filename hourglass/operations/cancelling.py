@@ -1,12 +1,16 @@
 """Cancels an execution that an account started, itself or through a contract that it owns."""
 
+from collections.abc import Collection
+
 from hourglass.chain.calls import Call, CancelExecution, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.errors import ConfigError
+from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.insured_executions import build_insured_cancel_call
+from hourglass.operations.payer import Payer
+from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.reasons import Reason
 from hourglass.workflow.events import WorkflowCancelled
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -28,6 +32,42 @@ async def cancel(chain: EvmChain, sender: TransactionSender, execution_id: Execu
             "It is not a schedule: use that contract's own functions.",
         )
     return receipt
+
+
+async def find_running(
+    payer: Payer, creator: Address, name: str, initiators: Collection[Address], *, only_streams: bool = False
+) -> list[ExecutionId]:
+    """Return the running executions of a workflow that these accounts started. Raises ChainError.
+
+    An execution that is past all of its deadlines may be missing.
+    """
+    chain = payer.chain
+    latest = await chain.latest_workflow(creator, name)
+    versions = [
+        version
+        for version in ([] if latest is None else await recent_versions(chain, latest))
+        if not only_streams or any(phase.is_stream for phase in version.definition.phases)
+    ]
+    if not versions:
+        return []
+    starts = [start async for _, start in recent_starts(chain, versions, payer.progress)]
+    return [
+        start.execution_id
+        for start in starts
+        if start.initiator in initiators and await is_running(chain, start.execution_id)
+    ]
+
+
+async def cancel_if_running(payer: Payer, execution_id: ExecutionId) -> bool:
+    """Cancel an execution as `cancel` does. Return False if it has ended first. Raises ChainError."""
+    try:
+        await payer.progress.during("Cancelling", cancel(payer.chain, payer.sender, execution_id))
+    except RevertedError:
+        if await is_running(payer.chain, execution_id):
+            raise
+        return False
+    payer.progress.mark_rerun_safe()
+    return True
 
 
 async def _build_cancel_call(chain: EvmChain, account: Address, execution_id: ExecutionId) -> Call:

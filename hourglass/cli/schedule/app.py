@@ -394,7 +394,6 @@ async def delete(context: AccountContext, address: ScheduleAddress, cancel: Canc
         await _cancel_executions(account, address)
     await end_sponsorship(account, parse_address_argument(address))
     await return_deposit(account, parse_address_argument(address))
-    await account.withdraw_tokens(parse_address_argument(address))
     print_note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")
 
 

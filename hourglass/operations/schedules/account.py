@@ -1,19 +1,21 @@
 """Combines a paying account with the network's `Schedules` contract."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.builds import find_earlier_deployments
 from hourglass.chain.calls import Receipt
+from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import balance_of
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.errors import ConfigError, RevertedError
+from hourglass.errors import ConfigError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.operations.cancelling import cancel_if_running, find_running
 from hourglass.operations.pay.credit import find_reachable_vaults, read_credits
 from hourglass.operations.pay.schedule_refunds import collect_schedule_refund
 from hourglass.operations.payer import Payer
-from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId
 
@@ -30,34 +32,11 @@ class ScheduleAccount(Payer):
         """Send an owner-only call to a schedule."""
         return await self.send(self.schedules.build_owner_call(schedule, function, *arguments))
 
-    async def withdraw_tokens(self, schedule: Address) -> None:
-        """Withdraw a schedule's balance and refunds in every token of the current fee vault. Raises ChainError."""
-        if (vault := await FeeVault.find(self.chain)) is None:
-            return
-        for token in filter(None, await vault.tokens()):
-            if await balance_of(self.chain, token, schedule) or await vault.credit(token, schedule):
-                await self.send_owner_call(schedule, "withdrawToken", str(token))
-
     async def cancel_executions(self, schedule: Address) -> list[ExecutionId]:
         """Cancel every running execution that a schedule started, and return their IDs. Raises ChainError."""
-        chain, overview = self.chain, await self.schedules.get_overview(schedule)
-        latest = await chain.latest_workflow(overview.creator, overview.workflow)
-        if latest is None:
-            return []
-        starts = recent_starts(chain, await recent_versions(chain, latest), self.progress)
-        cancelled = []
-        for execution_id in [start.execution_id async for _, start in starts if start.initiator == schedule]:
-            if not await is_running(chain, execution_id):
-                continue
-            try:
-                await self.send_owner_call(schedule, "cancel", execution_id)
-            except RevertedError:
-                if await is_running(chain, execution_id):
-                    raise
-                continue  # It ended before the cancellation was mined.
-            self.progress.mark_rerun_safe()
-            cancelled.append(execution_id)
-        return cancelled
+        overview = await self.schedules.get_overview(schedule)
+        running = await find_running(self, overview.creator, overview.workflow, [schedule])
+        return [execution_id for execution_id in running if await cancel_if_running(self, execution_id)]
 
     async def find_abandoned(self) -> list[ScheduleOverview]:
         """Return the account's funded schedules in earlier `Schedules` contracts that the network file does not name.
@@ -73,15 +52,36 @@ class ScheduleAccount(Payer):
         return [overview for overview in found if overview.owner == self.address and overview.balance_wei]
 
 
-async def return_deposit(payer: Payer, account: Address) -> None:
-    """Withdraw the ether of a schedule or renewal account, with its refunds in replaced vaults. Raises ChainError."""
+async def read_funds(
+    chain: EvmChain, vaults: Sequence[FeeVault], account: Address
+) -> dict[Address | None, int]:
+    """Return the deposit and refunds of a schedule or renewal account, by token. None is ether. Raises ChainError."""
+    funds: dict[Address | None, int] = {None: await chain.balance(account)}
+    for vault in vaults:
+        for token in await vault.tokens():
+            if token not in funds:
+                funds[token] = await balance_of(chain, token, account)
+            funds[token] += await vault.credit(token, account)
+    return {token: amount for token, amount in funds.items() if amount}
+
+
+async def return_deposit(
+    payer: Payer, account: Address, vaults: Sequence[FeeVault] | None = None
+) -> dict[Address | None, int]:
+    """Withdraw the `read_funds` of a schedule or renewal account, and return them. Raises ChainError.
+
+    `vaults` saves the search for the vaults that have been in use.
+    """
     current = await FeeVault.find(payer.chain)
-    vaults = await find_reachable_vaults(payer)
+    vaults = await find_reachable_vaults(payer) if vaults is None else vaults
+    funds = await read_funds(payer.chain, vaults, account)
     replaced = [each for each in vaults if not current or each.address != current.address]
     for credit in await read_credits(replaced, account):
-        if credit.token is None:
-            await collect_schedule_refund(payer, credit)
-    await payer.send(EvmSchedules.build_owner_call(account, "withdraw", WITHDRAW_ALL))
+        await collect_schedule_refund(payer, credit)
+    for token in funds:
+        arguments = ("withdraw", WITHDRAW_ALL) if token is None else ("withdrawToken", str(token))
+        await payer.send(EvmSchedules.build_owner_call(account, *arguments))
+    return funds
 
 
 async def open_schedule_account(payer: Payer) -> ScheduleAccount:

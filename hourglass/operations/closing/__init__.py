@@ -1,0 +1,1 @@
+"""Stops an account's workflows on every chain, and returns their money."""

@@ -1,0 +1,262 @@
+"""Plans the end of schedules and executions, and the return of their money from the fee vaults."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.tokens import read_currency
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.extensions.insurance.contract import build_account_call
+from hourglass.operations.cancelling import cancel_if_running, find_running
+from hourglass.operations.closing.insurance import is_insured
+from hourglass.operations.closing.outcome import ClosePlan, Money, format_total
+from hourglass.operations.closing.scope import Scope, WorkflowKey
+from hourglass.operations.closing.stopping import close_account
+from hourglass.operations.declared.plan import Step
+from hourglass.operations.pay.contract_events import search_events
+from hourglass.operations.pay.locks import Lock, send_refund
+from hourglass.operations.safe_mode import add_caveat, start_later_part
+from hourglass.operations.schedules.account import read_funds, return_deposit
+from hourglass.operations.schedules.owned import OwnedAccount
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
+
+STALE_BATCH = (
+    "The batch reverts if one of its executions ends, or one of its refunds is sent, before it is executed. In that "
+    "case, reject it and run the command again."
+)
+
+
+@dataclass(slots=True)
+class FeePlanner:
+    """Plans the steps on the source chain, each after the steps that release its money."""
+
+    plan: ClosePlan
+    scope: Scope
+    _released: list[Lock] = field(default_factory=list)
+    """The locks that the plan's own steps refund."""
+
+    async def add_steps(self) -> None:
+        """Add the steps, and the money that they leave. Raises ChainError."""
+        scope = self.scope
+        accounts = [account for account in scope.accounts if await self._closes(account)]
+        running = [account for account in accounts if not account.has_ended]
+        for account in running:
+            self._add(f"End {account.label}.", partial(close_account, scope.payer, account.address))
+        await self._plan_cancellations(follows_schedules=bool(running))
+        await self._plan_refunds()
+        for account in accounts:
+            await self._plan_deposit(account)
+        current = await FeeVault.find(scope.payer.chain)
+        for vault in scope.vaults:
+            is_current = current is not None and vault.address == current.address
+            await self._plan_balance(vault, accounts, is_current)
+            for buyer_account in scope.buyer_accounts:
+                await self._plan_withdrawal(vault, buyer_account, "the refunds of insured executions")
+
+    @property
+    def _chain_id(self) -> int:
+        return self.scope.payer.chain.chain_id
+
+    def _add(self, description: str, apply: Callable[[], Awaitable[object]]) -> None:
+        self.plan.steps.append(Step(self._chain_id, description, apply))
+
+    async def _price(
+        self, contract: Address, what: str, amounts: Mapping[Address | None, int]
+    ) -> list[Money]:
+        return [
+            Money(self._chain_id, contract, what, amount, await read_currency(self.scope.payer.chain, token))
+            for token, amount in amounts.items()
+            if amount
+        ]
+
+    async def _closes(self, account: OwnedAccount) -> bool:
+        """Return True if the account ends. Report the deposit of a renewal account that other streams need."""
+        scope = self.scope
+        if account.workflow is not None:
+            return scope.includes(account.workflow)
+        users = [
+            (version.creator, version.definition.name)
+            for version in scope.own_others
+            if any(phase.is_stream for phase in version.definition.phases)
+        ]
+        if account.has_ended or not users:
+            return True
+        funds = await read_funds(scope.payer.chain, scope.vaults, account.address)
+        kept = await self._price(account.address, "the renewal account's deposit", funds)
+        self.plan.kept += [replace(money, reason=scope.explain_need(users)) for money in kept]
+        return False
+
+    # ── Executions ────────────────────────────────────────────────────────────────────────────────────
+
+    async def _plan_cancellations(self, follows_schedules: bool) -> None:
+        scope, payer = self.scope, self.scope.payer
+        executions = {
+            execution: name
+            for name in scope.names
+            for execution in await find_running(payer, payer.address, name, scope.initiators)
+        }
+        # An execution that nobody has timed out can be older than the search above, and still holds its lock.
+        executions |= {lock.execution: lock.workflow for lock in scope.locks if self._cancels(lock)}
+
+        async def cancel(execution: ExecutionId, is_first: bool) -> None:
+            if is_first and follows_schedules:
+                # A keeper's execution can end while the owners sign, which must not revert the end of its schedule.
+                start_later_part(self._chain_id, "This part cancels the executions, and returns the money.")
+            if await cancel_if_running(payer, execution) and is_first:
+                add_caveat(self._chain_id, STALE_BATCH)
+
+        for position, (execution, name) in enumerate(executions.items()):
+            text = f"Cancel the running execution 0x{execution.hex()} of {name}."
+            self._add(text, partial(cancel, execution, is_first=position == 0))
+
+    def _cancels(self, lock: Lock) -> bool:
+        is_own = lock.initiator in self.scope.initiators
+        return lock.due_at is None and is_own and self.scope.includes((lock.creator, lock.workflow))
+
+    async def _plan_refunds(self) -> None:
+        scope = self.scope
+        for lock in scope.locks:
+            if not scope.includes((lock.creator, lock.workflow)):
+                continue
+            what = f"the lock of execution 0x{lock.execution.hex()}"
+            money = Money(self._chain_id, lock.vault.address, what, lock.amount, lock.currency)
+            if lock.is_due(scope.now):
+                text = f"Refund {what}: {format_total([money])} in the fee vault {lock.vault.address}."
+                self._add(text, partial(send_refund, scope.payer, lock))
+                self._released.append(lock)
+            elif self._cancels(lock) and not lock.hold_s:
+                self._released.append(lock)
+            elif lock.due_at is not None or self._cancels(lock):
+                reason = "The vault holds it until the stream's ticks are counted, and charges those ticks."
+                until = lock.due_at or scope.now + lock.hold_s
+                self.plan.pending.append(replace(money, until=until, reason=reason))
+            else:
+                view = await scope.payer.chain.execution(lock.execution)
+                until = None if view is None or view.deadline is None else view.deadline + 1
+                reason = f"It returns when the execution ends. Only {lock.initiator} can cancel it."
+                if lock.initiator in scope.buyer_accounts:
+                    if until is not None and until <= scope.now:
+                        await self._plan_insured_cancellation(lock)
+                        continue
+                    reason = "It returns when the execution ends. Cancelling would forfeit its insurance."
+                self.plan.pending.append(replace(money, until=until, reason=reason))
+
+    async def _plan_insured_cancellation(self, lock: Lock) -> None:
+        """Cancel an insured execution that has missed its deadline. An earlier step has settled its insurance."""
+        payer = self.scope.payer
+
+        async def cancel() -> None:
+            if await is_insured(payer, lock.execution):
+                raise invalid_config_error(
+                    f"Cancelling execution 0x{lock.execution.hex()} would forfeit its payout. Run `hourglass cover "
+                    "claim` for it first."
+                )
+            await payer.send(build_account_call(lock.initiator, "cancel", lock.execution))
+
+        self._add(f"Cancel the overdue execution 0x{lock.execution.hex()} of {lock.workflow}.", cancel)
+        self._released.append(lock)
+
+    def _with_refunds(
+        self, amounts: Mapping[Address | None, int], account: Address, vaults: Sequence[FeeVault]
+    ) -> dict[Address | None, int]:
+        """Return an account's amounts as they will be after the plan's refunds."""
+        totals = dict(amounts)
+        for lock in self._released:
+            if lock.payer == account and lock.vault in vaults:
+                totals[lock.currency.token] = totals.get(lock.currency.token, 0) + lock.amount
+        return totals
+
+    # ── Withdrawals ───────────────────────────────────────────────────────────────────────────────────
+
+    async def _plan_deposit(self, account: OwnedAccount) -> None:
+        payer, vaults, address = self.scope.payer, self.scope.vaults, account.address
+        what = f"the deposit and refunds of {account.label}"
+
+        async def withdraw() -> None:
+            self.plan.returned += await self._price(
+                address, what, await return_deposit(payer, address, vaults)
+            )
+
+        funds = self._with_refunds(await read_funds(payer.chain, vaults, address), address, vaults)
+        if expected := await self._price(address, what, funds):
+            self._add(f"Withdraw {what}: {format_total(expected)}.", withdraw)
+
+    async def _plan_balance(self, vault: FeeVault, closed: Sequence[OwnedAccount], is_current: bool) -> None:
+        """Revoke what may spend the owner's balance and withdraw it, unless another service needs it."""
+        scope, payer = self.scope, self.scope.payer
+        deliveries = payer.network.chain.deliveries and Address.parse(payer.network.chain.deliveries)
+        spenders = await _find_spenders(vault, payer.address) if is_current else {}
+        budget = (await vault.account(payer.address)).budget if isinstance(vault, AtCostVault) else 0
+        revoked = [account.address for account in closed if account.address in spenders]
+        users: list[WorkflowKey] = []
+        if is_current and (budget or deliveries in spenders):
+            users = list(scope.others)
+        elif budget:
+            # An execution keeps its vault, and takes more from the balance there if gas becomes expensive.
+            locks = [lock for lock in scope.locks if lock.vault == vault and lock.payer == payer.address]
+            running = {(lock.creator, lock.workflow) for lock in locks if lock.due_at is None}
+            users = [key for key in scope.others if key in running]
+        reason = scope.explain_need(users) if users else ""
+        if not reason and (
+            unknown := [each for each in spenders if each not in (deliveries, *scope.initiators)]
+        ):
+            reason = (
+                f"You allow {', '.join(map(str, unknown))} to spend it. To release it, run `hourglass fees allow 0 "
+                "--spender ADDRESS`."
+            )
+        # A sponsorship of the deliveries ends with the budget. Revoking it would count as the owner's own choice, and
+        # a service that is published later would get no deliveries.
+        if not reason and deliveries and spenders.get(deliveries) is False:
+            revoked.append(deliveries)
+        for spender in revoked:
+            text = f"Stop {spender} from spending the balance in the fee vault {vault.address}."
+            self._add(text, partial(payer.send, vault.build_allow_call(spender, 0)))
+        what = "the balance in the fee vault" if is_current else "the credit in a replaced fee vault"
+        if reason:
+            kept = await self._price(vault.address, what, await _read_credit(vault, payer.address))
+            self.plan.kept += [replace(money, reason=reason) for money in kept]
+            return
+        if isinstance(vault, AtCostVault) and budget and is_current:
+            text = f"Set the daily budget in the fee vault {vault.address} to 0, so that the balance pays for nothing."
+            self._add(text, partial(payer.send, vault.build_set_budget_call(0)))
+        await self._plan_withdrawal(vault, payer.address, what)
+
+    async def _plan_withdrawal(self, vault: FeeVault, account: Address, what: str) -> None:
+        """Withdraw the credit of the owner, or of its insurance account."""
+        payer = self.scope.payer
+
+        async def withdraw() -> None:
+            for money in await self._price(vault.address, what, await _read_credit(vault, account)):
+                token = money.currency.token
+                await payer.send(
+                    vault.build_withdraw_call(token, None)
+                    if account == payer.address
+                    else build_account_call(
+                        account, "collect", str(vault.address), str(token or ZERO_ADDRESS)
+                    )
+                )
+                self.plan.returned.append(money)
+
+        credit = self._with_refunds(await _read_credit(vault, account), account, [vault])
+        if expected := await self._price(vault.address, what, credit):
+            self._add(f"Withdraw {what}: {format_total(expected)} from {vault.address}.", withdraw)
+
+
+async def _read_credit(vault: FeeVault, account: Address) -> dict[Address | None, int]:
+    return {token: await vault.credit(token, account) for token in await vault.tokens()}
+
+
+async def _find_spenders(vault: FeeVault, owner: Address) -> dict[Address, bool]:
+    """Return the contracts that may spend the owner's balance: True if sponsored, False if it has its own limit."""
+    events = await search_events(vault, "SpenderAllowed", [owner])
+    if isinstance(vault, AtCostVault):
+        events += await search_events(vault, "Sponsored", [owner])
+    spenders = {}
+    for spender in dict.fromkeys(event["spender"] for event in events):
+        if isinstance(vault, AtCostVault) and await vault.sponsors(owner, spender):
+            spenders[spender] = True
+        elif (allowance := await vault.allowance(owner, spender)) is not None and allowance.per_day:
+            spenders[spender] = False
+    return spenders

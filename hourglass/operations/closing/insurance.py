@@ -1,0 +1,105 @@
+"""Plans the return of what an account has in insurance contracts, as an underwriter and as a buyer."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.errors import ConfigError
+from hourglass.extensions.insurance.contract import FIRST_VERSION, EvmCover
+from hourglass.operations.closing.outcome import ClosePlan, Money
+from hourglass.operations.declared.plan import Step
+from hourglass.operations.pay.contract_events import search_events
+from hourglass.operations.payer import Payer
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
+
+Includes = Callable[[tuple[Address, str]], bool]
+"""Takes a workflow's creator and name, and returns True if that workflow's money returns."""
+
+
+async def _find_contracts(payer: Payer) -> list[EvmCover]:
+    covers = list((await EvmCover.find_earlier(payer.chain)).values())
+    with suppress(ConfigError):
+        covers.append(await EvmCover.find(payer.chain))
+    return covers
+
+
+async def find_buyer_accounts(payer: Payer) -> list[Address]:
+    """Return the contracts that have started the payer's insured executions. Raises ChainError."""
+    accounts = [
+        await cover.buyer_account_address(payer.address)
+        for cover in await _find_contracts(payer)
+        if cover.contract is not FIRST_VERSION.contract
+    ]
+    return [account for account in accounts if await payer.chain.has_code(account)]
+
+
+async def is_insured(payer: Payer, execution: ExecutionId) -> bool:
+    """Return True if an execution has insurance that is not settled. Raises ChainError."""
+    return any([await cover.insured_amount_wei(execution) for cover in await _find_contracts(payer)])
+
+
+async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes) -> None:
+    """Add the steps that close the payer's offers, settle its insurance and withdraw its due. Raises ChainError."""
+    chain = payer.chain
+
+    async def is_included(workflow_id: WorkflowId) -> bool:
+        version = await chain.workflow(workflow_id)
+        return version is not None and includes((version.creator, version.definition.name))
+
+    for cover in await _find_contracts(payer):
+        offers = [
+            offer.number
+            for offer in await cover.list_offers()
+            if offer.underwriter == payer.address and await is_included(offer.workflow_id)
+        ]
+        first_step = len(plan.steps)
+        await _plan_settlements(plan, payer, cover, offers, is_included)
+        wei = await cover.withdrawable_wei(payer.address)
+        wei += sum([(await cover.read_offer(number)).free_wei for number in offers])
+        if wei or len(plan.steps) > first_step:
+            text = (
+                f"Withdraw {ETHER.format_amount(wei)} of offers and premiums, and what the settlements release, from "
+                f"the insurance contract {cover.address}."
+            )
+            plan.steps.append(Step(chain.chain_id, text, partial(_withdraw, plan, payer, cover, offers)))
+
+
+async def _plan_settlements(
+    plan: ClosePlan,
+    payer: Payer,
+    cover: EvmCover,
+    offers: Sequence[int],
+    is_included: Callable[[WorkflowId], Awaitable[bool]],
+) -> None:
+    chain = payer.chain
+    now = (await chain.head()).timestamp
+    for event in await search_events(cover, "Covered"):
+        execution, is_underwriter = event["executionId"], event["offerId"] in offers
+        if not is_underwriter and event["buyer"] != payer.address:
+            continue
+        wei, view = await cover.insured_amount_wei(execution), await chain.execution(execution)
+        if not wei or view is None or not await is_included(view.workflow_id):
+            continue
+        what = f"the insurance of execution 0x{execution.hex()}"
+        if view.status is ExecutionStatus.RUNNING and view.deadline is not None and now <= view.deadline:
+            reason = f"It is yours if the execution {'succeeds' if is_underwriter else 'fails'}."
+            plan.pending.append(
+                Money(chain.chain_id, cover.address, what, wei, ETHER, view.deadline + 1, reason)
+            )
+        elif is_underwriter or view.status in (ExecutionStatus.RUNNING, ExecutionStatus.FAILED):
+            text = f"Settle {what}, of {ETHER.format_amount(wei)}, in {cover.address}."
+            plan.steps.append(
+                Step(chain.chain_id, text, partial(payer.send, cover.build_call("settle", execution)))
+            )
+
+
+async def _withdraw(plan: ClosePlan, payer: Payer, cover: EvmCover, offers: Sequence[int]) -> None:
+    for number in offers:
+        if free_wei := (await cover.read_offer(number)).free_wei:
+            await payer.send(cover.build_call("reduce", number, free_wei))
+    if wei := await cover.withdrawable_wei(payer.address):
+        await payer.send(cover.build_call("withdraw"))
+        what = "the insurance offers, premiums and payouts"
+        plan.returned.append(Money(payer.chain.chain_id, cover.address, what, wei))

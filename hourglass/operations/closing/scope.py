@@ -1,0 +1,128 @@
+"""Reads which of an account's contracts belong to the workflows that it closes, and which services it keeps."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.common.terminal_text import sanitize_for_terminal
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.operations.cancelling import find_running
+from hourglass.operations.closing.insurance import find_buyer_accounts
+from hourglass.operations.pay.credit import find_vaults
+from hourglass.operations.pay.locks import Lock, find_locks
+from hourglass.operations.payer import Payer
+from hourglass.operations.releases.history import events_since
+from hourglass.operations.running_executions import recent_versions
+from hourglass.operations.schedules.owned import OwnedAccount, find_owned_accounts
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime
+from hourglass.workflow.schedules import DAY_S
+
+IN_USE_DAYS = 30
+"""A workflow cannot be unregistered, so one that never had a schedule counts as a service this long after a start."""
+
+WorkflowKey = tuple[Address, str]
+"""A workflow's creator and name."""
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """An account's standing on the source chain."""
+
+    payer: Payer
+    names: tuple[str, ...]
+    """The workflows to close."""
+    registered: Mapping[str, RegisteredWorkflow]
+    """The latest version of each of the account's workflows."""
+    accounts: Sequence[OwnedAccount]
+    buyer_accounts: Sequence[Address]
+    """The contracts that start the account's insured executions."""
+    vaults: Sequence[FeeVault]
+    locks: Sequence[Lock]
+    others: Mapping[WorkflowKey, str]
+    """The services that continue, each with the evidence that it is in use."""
+    now: int
+
+    @property
+    def initiators(self) -> set[Address]:
+        """The accounts whose executions the owner cancels. Cancelling an insured execution would forfeit its payout."""
+        return {self.payer.address, *(account.address for account in self.accounts)}
+
+    @property
+    def own_others(self) -> list[RegisteredWorkflow]:
+        """The services that continue, and that the account has created."""
+        return [each for name, each in self.registered.items() if (self.payer.address, name) in self.others]
+
+    def includes(self, workflow: WorkflowKey) -> bool:
+        """Return True if a workflow's money returns. The last service takes what earlier ones have left."""
+        return not self.others or (workflow[0] == self.payer.address and workflow[1] in self.names)
+
+    def explain_need(self, workflows: Collection[WorkflowKey]) -> str:
+        """Return why shared money stays for these services."""
+        users = "; ".join(f"{sanitize_for_terminal(key[1])} ({self.others[key]})" for key in workflows)
+        return f"Other services still need it: {users}. It returns when you close them too."
+
+
+async def read_registered(payer: Payer) -> dict[str, RegisteredWorkflow]:
+    """Return the latest version of each workflow that the payer has registered. Raises ChainError."""
+    topics = None, [payer.address.rjust(WORD_BYTES, b"\0")]
+    events = events_since(payer.chain, ChainTime(0), "WorkflowRegistered", topics, payer.progress)
+    latest = {
+        logged.event.name: logged.event.workflow_id
+        async for logged in events
+        if isinstance(logged.event, WorkflowRegistered)
+    }
+    return {name: version for name, each in latest.items() if (version := await payer.chain.workflow(each))}
+
+
+async def read_scope(payer: Payer, names: Sequence[str], former: Collection[str] = ()) -> Scope:
+    """Read the account's standing. Raises ChainError.
+
+    `former` names the workflows that were removed from the project. They are closed too unless they still run,
+    because a workflow may have moved to another project.
+    """
+    chain, owner = payer.chain, payer.address
+    accounts = await find_owned_accounts(chain, payer.network.chain, owner)
+    buyer_accounts, vaults = await find_buyer_accounts(payer), await find_vaults(chain)
+    initiators = [owner, *(account.address for account in accounts)]
+    locks, now = await find_locks(vaults, [*initiators, *buyer_accounts]), (await chain.head()).timestamp
+    others = {
+        account.workflow: f"schedule {account.address}"
+        for account in accounts
+        if account.workflow and not account.has_ended
+    }
+    for lock in locks:
+        if lock.due_at is None and lock.payer in initiators:
+            others.setdefault((lock.creator, lock.workflow), f"running execution 0x{lock.execution.hex()}")
+    registered, scheduled = await read_registered(payer), {account.workflow for account in accounts}
+    for name, latest in registered.items():
+        if name in names or (owner, name) in others:
+            continue
+        if running := await find_running(payer, owner, name, initiators):
+            others[owner, name] = f"running execution 0x{running[0].hex()}"
+        elif name not in former and (owner, name) not in scheduled and await _is_in_use(payer, latest, now):
+            others[owner, name] = f"started within {IN_USE_DAYS} days"
+    others = {key: evidence for key, evidence in others.items() if key[0] != owner or key[1] not in names}
+    closed = *names, *(name for name in former if (owner, name) not in others)
+    return Scope(payer, closed, registered, accounts, buyer_accounts, vaults, locks, others, now)
+
+
+async def _is_in_use(payer: Payer, latest: RegisteredWorkflow, now: int) -> bool:
+    """Return True if the payer, or a starter that it trusts, has started the workflow recently."""
+    chain, since = payer.chain, ChainTime(max(0, now - IN_USE_DAYS * DAY_S))
+    ids = [version.workflow_id for version in await recent_versions(chain, latest)]
+    starters = {
+        logged.event.initiator
+        async for logged in events_since(
+            chain, since, "WorkflowExecutionStarted", (None, ids), payer.progress
+        )
+        if isinstance(logged.event, WorkflowExecutionStarted)
+    }
+    if payer.address in starters:
+        return True
+    if (deliveries := await open_deliveries(chain, payer.network.chain)) is not None:
+        for starter in starters:
+            if await deliveries.is_sponsored_starter(payer.address, starter):
+                return True
+    return False

@@ -1,0 +1,191 @@
+"""Closes workflows: plans the steps on every chain, gets consent, and applies them until none is left."""
+
+from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from hourglass.chain.releases import open_releases
+from hourglass.errors import ChainError, ConfigError, HourglassError, RevertedError
+from hourglass.operations.closing.fees import FeePlanner
+from hourglass.operations.closing.gas import Consumers, plan_gas
+from hourglass.operations.closing.insurance import plan_insurance
+from hourglass.operations.closing.outcome import ClosePlan, Closing, Money
+from hourglass.operations.closing.scope import Scope, read_scope
+from hourglass.operations.consumer_lookup import find_unlisted_destinations
+from hourglass.operations.feeds.site import open_site
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.settings import require_project
+from hourglass.operations.releases.history import read_history
+from hourglass.operations.releases.publishing import load_workflows
+from hourglass.reasons import Reason
+from hourglass.releases.text import quoted
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
+
+MAX_ROUNDS = 3
+"""The first round can leave an execution that started meanwhile. The limit keeps a third party that sends ether to an
+ended schedule from prolonging the run.
+"""
+
+
+async def close_workflows(
+    payer: Payer,
+    names: Sequence[str] = (),
+    *,
+    folder: Path | None = None,
+    dry_run: bool = False,
+    confirm: Callable[[], None] | None = None,
+) -> Closing:
+    """Stop the payer's workflows, and return their money on every chain. A second call continues the first.
+
+    Without `names`, closes the project in `folder`, which defaults to the current project. `confirm` is called after a
+    plan with steps has been reported, and declines by raising an exception.
+
+    Raises:
+        ConfigError: A name is unknown, or there is no project.
+        ChainError: The source chain cannot be read. Other errors are in the outcome's `failures`.
+    """
+    former: list[str] = []
+    if is_project := not names:
+        names = [workflow.name for workflow in load_workflows(folder or payer.project or require_project())]
+        former = await _find_former(payer, names)
+    async with AsyncExitStack() as stack:
+        run = _Run(payer, stack, dry_run, list(dict.fromkeys(names)), former)
+        scope = await run.read_scope()
+        _check_names(scope, is_project)
+        first = plan = await run.make_plan(scope)
+        for line in plan.lines():
+            payer.progress.note(line)
+        if plan.steps and not dry_run:
+            _warn_before_consent(scope, plan)
+            if confirm is not None:
+                confirm()
+            with payer.progress.resumable():
+                plan = await run.apply(plan)
+    steps = tuple((step.chain_id, step.description) for step in first.steps)
+    failures = *run.abandoned.items(), *plan.failures
+    return Closing(scope.names, steps, tuple(run.returned), tuple(plan.pending), tuple(plan.kept), failures)
+
+
+@dataclass(slots=True)
+class _Run:
+    payer: Payer
+    stack: AsyncExitStack
+    dry_run: bool
+    names: Sequence[str]
+    former: Sequence[str]
+    returned: list[Money] = field(default_factory=list)
+    abandoned: dict[int, HourglassError] = field(default_factory=dict)
+    """The chains that get no further transaction in this run, each with its error."""
+    _destinations: dict[int, Payer] = field(default_factory=dict)
+
+    async def read_scope(self) -> Scope:
+        await self._finish_previous_run(self.payer)
+        reading = read_scope(self.payer, self.names, self.former)
+        return await self.payer.progress.during("Finding the schedules and executions", reading)
+
+    async def _finish_previous_run(self, payer: Payer) -> None:
+        """Wait for the transactions of an interrupted run, which a plan would otherwise repeat."""
+        if not self.dry_run and payer.chain.chain_id not in self.abandoned:
+            await payer.sender.finish_previous_run()
+
+    async def make_plan(self, scope: Scope) -> ClosePlan:
+        payer, plan, consumers = self.payer, ClosePlan(self.returned), Consumers(scope)
+        with payer.progress.step("Finding the money"):
+            # Insurance comes first, because cancelling an overdue execution would forfeit its payout.
+            await plan_insurance(plan, payer, scope.includes)
+            await FeePlanner(plan, scope).add_steps()
+            await plan_gas(plan, payer, consumers)
+            for other in payer.network.chains:
+                if other.chain_id not in self.abandoned:
+                    try:
+                        await plan_gas(plan, await self._connect(other.chain_id), consumers)
+                    except (ChainError, ConfigError) as error:
+                        self.abandoned[other.chain_id] = error
+            plan.failures += await _find_unlisted_chains(scope)
+        plan.steps = [step for step in plan.steps if step.chain_id not in self.abandoned]
+        return plan
+
+    async def _connect(self, chain_id: int) -> Payer:
+        if chain_id not in self._destinations:
+            site = await self.stack.enter_async_context(open_site(self.payer, chain_id))
+            await self._finish_previous_run(site.target)
+            self._destinations[chain_id] = site.target
+        return self._destinations[chain_id]
+
+    async def apply(self, plan: ClosePlan) -> ClosePlan:
+        """Apply a plan and its successors. Return the plan that describes what is left."""
+        source_id, reverts = self.payer.chain.chain_id, list[tuple[int, HourglassError]]()
+        for _ in range(MAX_ROUNDS):
+            reverts = await self._apply_steps(plan)
+            try:
+                plan = await self.make_plan(await self.read_scope())
+            except ChainError as error:
+                self.abandoned.setdefault(source_id, error)
+                return plan
+            if not plan.steps:
+                return plan
+        text = f"This step is still open: {plan.steps[0].description}"
+        plan.failures += reverts or [(plan.steps[0].chain_id, ConfigError(Reason.CALL_REFUSED, text))]
+        return plan
+
+    async def _apply_steps(self, plan: ClosePlan) -> list[tuple[int, HourglassError]]:
+        """Return the reverts. A revert skips one step, because the next plan shows whether it is still needed."""
+        reverts: list[tuple[int, HourglassError]] = []
+        for step in plan.steps:
+            if step.apply is None or step.chain_id in self.abandoned:
+                continue
+            try:
+                await step.apply()
+            except RevertedError as error:
+                reverts.append((step.chain_id, error))
+            except (ChainError, ConfigError) as error:
+                self.abandoned[step.chain_id] = error
+        return reverts
+
+
+async def _find_former(payer: Payer, names: Sequence[str]) -> list[str]:
+    """Return the workflows that were last published under this project's label, and that it no longer has."""
+    if (releases := await open_releases(payer.chain, payer.network.chain)) is None:
+        return []
+    history = await read_history(releases, payer.address, payer.progress)
+    label = history.project_of(names)
+    known = dict.fromkeys(version.definition.name for version in history.versions)
+    return [name for name in known if label and name not in names and history.project_of([name]) == label]
+
+
+def _check_names(scope: Scope, is_project: bool) -> None:
+    """Raise ConfigError for a mistyped name or the wrong account, which must not release shared money."""
+    owner = scope.payer.address
+    known = {
+        *scope.registered,
+        *(key[1] for each in scope.accounts if (key := each.workflow) and key[0] == owner),
+    }
+    unknown = [name for name in scope.names if name not in known]
+    if len(unknown) == len(scope.names) or (unknown and not is_project):
+        choices = (
+            f"Its workflows are {', '.join(map(quoted, sorted(known)))}." if known else "Check the account."
+        )
+        raise unknown_name_error(
+            f"{owner} has registered no workflow {' or '.join(map(quoted, unknown))} on this network. {choices}"
+        )
+
+
+def _warn_before_consent(scope: Scope, plan: ClosePlan) -> None:
+    note = scope.payer.progress.note
+    note(f"! {', '.join(scope.names)} will stop. Contracts that read the results get no new values.")
+    for money in plan.kept:
+        amount = money.currency.format_amount(money.amount)
+        note(f"On chain {money.chain_id}, {money.description} stays: {amount}. {money.reason}")
+
+
+async def _find_unlisted_chains(scope: Scope) -> list[tuple[int, HourglassError]]:
+    """Return an error for each chain that has a consumer, and that the network file lacks."""
+    chain_ids = {
+        chain_id
+        for name in scope.names
+        if name in scope.registered
+        for chain_id in await find_unlisted_destinations(scope.payer, scope.registered[name].workflow_id)
+    }
+    text = "It has a consumer, but the network file lacks it. Add it to `chains`, so that its gas deposit returns."
+    return [(chain_id, invalid_config_error(text)) for chain_id in sorted(chain_ids)]

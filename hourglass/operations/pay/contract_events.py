@@ -1,0 +1,49 @@
+"""Searches a contract's whole history for the events of several accounts at once."""
+
+from collections.abc import Collection
+from itertools import product
+from typing import Any
+
+from hourglass.chain import decoding
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber
+
+MAX_TOPICS = 100
+"""The alternatives for one topic in a request. Geth accepts 1,000, and some providers fewer."""
+
+
+async def search_events(
+    emitter: DeployedContract, name: str, *indexed: Collection[bytes] | None
+) -> list[dict[str, Any]]:
+    """Return the fields of the events since the state machine's deployment. Raises ChainError.
+
+    `indexed` lists the accepted values of each indexed field, and None accepts any.
+    """
+    chain, signature = emitter.chain, f"0x{emitter.contract.event_topic(name).hex()}"
+    first, last = await chain.start_block(), (await chain.head()).number
+    found: list[dict[str, Any]] = []
+    for topics in product(*map(_split_topics, indexed)):
+        found += await _search(emitter, [signature, *topics], first, last)
+    return found
+
+
+def _split_topics(values: Collection[bytes] | None) -> list[list[str] | None]:
+    if values is None:
+        return [None]
+    words = ["0x" + value.rjust(WORD_BYTES, b"\0").hex() for value in values]
+    return [words[start : start + MAX_TOPICS] for start in range(0, len(words), MAX_TOPICS)]
+
+
+async def _search(
+    emitter: DeployedContract, topics: list[Any], first: BlockNumber, last: BlockNumber
+) -> list[dict[str, Any]]:
+    def decode(logs: list[Any]) -> tuple[dict[str, Any], ...]:
+        return tuple(event[1] for log in logs if (event := decoding.decode_log(emitter.contract, log)))
+
+    async def read(start: BlockNumber, end: BlockNumber) -> tuple[dict[str, Any], ...]:
+        query = {"address": str(emitter.address), "fromBlock": hex(start), "toBlock": hex(end)}
+        return await emitter.chain.logs(query | {"topics": topics}, decode)
+
+    ranges = read_in_ranges(read, first, last, size=sparse_search_range_size())
+    return [event async for _, events in ranges for event in events]

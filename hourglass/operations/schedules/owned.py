@@ -1,0 +1,75 @@
+"""Finds an owner's schedules and renewal accounts, including those of replaced factories."""
+
+from dataclasses import dataclass
+
+from hourglass.chain.builds import builds_of, find_earlier_deployments
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class OwnedAccount:
+    """A schedule or a renewal account."""
+
+    address: Address
+    has_ended: bool
+    """True if the account can start nothing more. A paused account has not ended."""
+    overview: ScheduleOverview | None = None
+    """None for a renewal account, which serves all of its owner's workflows."""
+
+    @property
+    def workflow(self) -> tuple[Address, str] | None:
+        """The creator and the name of a schedule's workflow."""
+        return self.overview and (self.overview.creator, self.overview.workflow)
+
+    @property
+    def label(self) -> str:
+        """The account's kind and address."""
+        if self.overview is None:
+            return f"the renewal account {self.address}"
+        return f"the schedule {self.address} of {self.overview.workflow}"
+
+    @classmethod
+    def of_schedule(cls, overview: ScheduleOverview) -> "OwnedAccount":
+        """Return the account of a schedule."""
+        has_runs = overview.limits is None or overview.limits.runs > 0
+        may_start = overview.is_for_events or overview.is_paused or overview.next_at is not None
+        return cls(overview.schedule, not (has_runs and may_start), overview)
+
+
+async def read_limits(chain: EvmChain, account: Address) -> SpendingLimits:
+    """Return the limits of a schedule or a renewal account. Raises ChainError."""
+    limits, _ = await chain.view(load_contract("TimedSchedule"), account, "standing")
+    return SpendingLimits(*limits)
+
+
+async def find_owned_accounts(chain: EvmChain, config: ChainConfig, owner: Address) -> list[OwnedAccount]:
+    """Return the owner's accounts, ended or not. Raises ChainError."""
+    factories = list((await find_earlier_deployments(chain, "Schedules", str(chain.state_machine))).values())
+    if config.schedules is not None:
+        factories.append(Address.parse(config.schedules))
+    accounts: list[OwnedAccount] = []
+    for factory in dict.fromkeys(factories):
+        schedules = EvmSchedules(chain, factory)
+        overviews = (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+        accounts += [OwnedAccount.of_schedule(overview) for overview in overviews if overview.owner == owner]
+        if config.deliveries is not None:
+            accounts += await _find_renewal_accounts(chain, Address.parse(config.deliveries), factory, owner)
+    return list({account.address: account for account in accounts}.values())
+
+
+async def _find_renewal_accounts(
+    chain: EvmChain, deliveries: Address, schedules: Address, owner: Address
+) -> list[OwnedAccount]:
+    """Return the owner's account in every deployed build of `Renewals`."""
+    accounts, related = [], (str(chain.state_machine), str(deliveries), str(schedules))
+    for build in builds_of("Renewals"):
+        if await chain.has_code(factory := build.create2_address(*related)):
+            (address,) = await chain.view(load_contract("Renewals"), factory, "accountOf", str(owner))
+            if await chain.has_code(address):
+                accounts.append(OwnedAccount(address, not (await read_limits(chain, address)).runs))
+    return accounts
