@@ -5,7 +5,7 @@ The production list is in `hourglass/extensions/registry.py`. `tests/toy_extensi
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -13,7 +13,8 @@ from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.config import AggregatorConfig
-from aggregator.console.pages import ConsolePage
+from aggregator.console.delivery_notes import DeliveryNote
+from aggregator.console.pages import ConsolePage, ConsoleSection
 from aggregator.event_dispatcher import EventSubscriber
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.responses import ResponseHandler
@@ -33,7 +34,7 @@ from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import ExecutionId
 
 TrustCheck = Callable[[RegisteredWorkflow, RegisteredWorkflow], Awaitable[bool]]
 
@@ -128,16 +129,13 @@ class Extension(Protocol):
         """Return additional pages for the console."""
         return ()
 
-    def phase_notes(self, execution_id: ExecutionId) -> Iterable[tuple[PhaseIndex, str]]:
-        """Return sentences that the console shows under the phases of an execution."""
+    def console_sections(self) -> Sequence[ConsoleSection]:
+        """Return sections for the top of the console's first page."""
         return ()
 
-    def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
-        """Return a state, such as the delivery state, for each result of an execution.
-
-        The console's workflow page shows each state next to the result.
-        """
-        return {}
+    def delivery_notes(self, executions: Collection[ExecutionId]) -> Iterable[DeliveryNote]:
+        """Return the state of each delivery of these executions' results, for the console."""
+        return ()
 
 
 ExtensionFactory = Callable[[NodeCore], Extension]

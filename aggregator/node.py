@@ -160,7 +160,8 @@ async def run(
         data = ConsoleData(report, node.source, node.edges.changes, approvals)
         pages = [page for extension in node.extensions for page in extension.console_pages()]
         routes = [route for extension in node.extensions for route in extension.routes()]
-        console = None if config.console is None else Console(data, config.console, pages)
+        sections = [section for extension in node.extensions for section in extension.console_sections()]
+        console = None if config.console is None else Console(data, config.console, pages, sections)
         alert_labels = {"job": "hourglass-aggregators", "instance": str(account.address)}
         public = config.public_streams
         readers = StreamReaders(node.streams, RETENTION_S if public is None else public.retention_s)

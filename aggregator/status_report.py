@@ -14,6 +14,7 @@ from aggregator.account_balance import AccountBalance
 from aggregator.attempt.quorum_health import is_quorum_failing
 from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
 from aggregator.attempt.timings import Step
+from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
 from aggregator.gas_cover import GasCover
@@ -179,16 +180,13 @@ class NodeReport:
         """Return the open and recent TaskMailbox tasks, oldest first, or None if the node serves no tasks."""
         return None if self.node.tasks is None else list(self.node.tasks.all_drivers())
 
-    def result_states(self, execution_id: ExecutionId) -> dict[PhaseIndex, str]:
-        """Return a state, such as the delivery state, for each result of an execution. Extensions supply the states."""
-        states: dict[PhaseIndex, str] = {}
+    def delivery_notes(self, executions: Collection[ExecutionId]) -> dict[ExecutionId, list[DeliveryNote]]:
+        """Return the deliveries that the extensions know, for each of these executions that has any."""
+        notes: dict[ExecutionId, list[DeliveryNote]] = {}
         for extension in self.node.extensions:
-            states |= extension.result_states(execution_id)
-        return states
-
-    def phase_notes(self, execution_id: ExecutionId) -> list[tuple[PhaseIndex, str]]:
-        """Return the extensions' notes on the phases of an execution."""
-        return [note for extension in self.node.extensions for note in extension.phase_notes(execution_id)]
+            for note in extension.delivery_notes(executions):
+                notes.setdefault(note.execution_id, []).append(note)
+        return notes
 
     def execution_status(self, execution_id: ExecutionId) -> dict[str, Any]:
         """Return the status of an execution or task as JSON-compatible data.

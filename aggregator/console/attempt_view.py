@@ -15,10 +15,12 @@ from hourglass.records.result_text import (
     MAX_CHARACTERS,
     DecodedResult,
     common_prefix_length,
-    decode_for_display,
     truncate,
 )
 from hourglass.records.status_answers import Snapshot, WeightedResponses, decode_hex, tally_snapshot
+from hourglass.records.typed_results import decode_result, format_scaled
+from hourglass.workflow.decimals import decimals_of
+from hourglass.workflow.definition import PhaseDefinition
 
 MAX_NAMES = 12
 """Maximum number of operators named in one sentence."""
@@ -119,11 +121,14 @@ def _format_operators(rows: Sequence[OperatorRow]) -> str:
     return ", ".join(names)
 
 
-def attempt_view(status: Snapshot, names: OperatorNames) -> AttemptView:
-    """Build the view of an attempt from its entry in `GET /executions/{id}`."""
+def attempt_view(
+    status: Snapshot, names: OperatorNames, planned: PhaseDefinition | None = None
+) -> AttemptView:
+    """Build the view of an attempt from its entry in `GET /executions/{id}`, and its phase's definition if known."""
+    decimals = (planned and decimals_of(planned)) or 0
     responses = tally_snapshot(status)
     readings = [
-        decode_for_display(result.result, of_tick=bool(status["tick"])) for result in responses.results
+        decode_result(result.result, planned, of_tick=bool(status["tick"])) for result in responses.results
     ]
     results = [
         ResultView(
@@ -131,7 +136,7 @@ def attempt_view(status: Snapshot, names: OperatorNames) -> AttemptView:
             result,
             readings[number].form,
             highlight_difference(readings[number], readings[0]),
-            format_difference(readings[number], readings[0]),
+            format_difference(readings[number], readings[0], decimals),
             responses.stake_share(signers),
             tuple(map(names.display_name, signers)),
         )
@@ -142,18 +147,20 @@ def attempt_view(status: Snapshot, names: OperatorNames) -> AttemptView:
         {name: value for name, value in status.items() if name not in OMITTED_STATUS_KEYS},
         responses.is_decided,
         tuple(results),
-        build_chart(status, responses, names),
-        tuple(_tick_view(tick, responses) for tick in ticks),
+        build_chart(status, responses, names, planned),
+        tuple(_tick_view(tick, responses, planned) for tick in ticks),
         status["ticks"]["scheduled"] if status["ticks"] else 0,
     )
 
 
-def _tick_view(tick: Mapping[str, Any], responses: WeightedResponses) -> TickView:
+def _tick_view(
+    tick: Mapping[str, Any], responses: WeightedResponses, planned: PhaseDefinition | None
+) -> TickView:
     if tick["missed"]:
         return TickView(tick["tick"], None, 0.0)
     return TickView(
         tick["tick"],
-        decode_for_display(decode_hex(tick["value"])),
+        decode_result(decode_hex(tick["value"]), planned),
         responses.min_stake_share(tuple(map(int, tick["signed_weights"]))),
     )
 
@@ -180,11 +187,11 @@ def highlight_difference(value: DecodedResult, reference: DecodedResult) -> tupl
     return tuple(piece for piece in pieces if piece.text)
 
 
-def format_difference(value: DecodedResult, reference: DecodedResult) -> str:
+def format_difference(value: DecodedResult, reference: DecodedResult, decimals: int = 0) -> str:
     """Format the difference between two numeric values, as in “−3 (−0.06 %)”. Empty if equal or not numeric."""
     if value.number is None or reference.number is None or value.number == reference.number:
         return ""
     apart = value.number - reference.number
     sign = "+" if apart > 0 else "−"
     share = f" ({sign}{abs(apart) * PER_CENT / abs(reference.number):.2f} %)" if reference.number else ""
-    return f"{sign}{abs(apart):,}{share}"
+    return f"{sign}{format_scaled(abs(apart), decimals)}{share}"

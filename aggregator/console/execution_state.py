@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 
 from aggregator.console.formats import ALARM, EXECUTIONS, IDLE, WATCHING, DisplayState, Icon
-from hourglass.records.result_text import DecodedResult, decode_for_display
+from hourglass.records.result_text import DecodedResult
+from hourglass.records.typed_results import decode_result
 from hourglass.workflow.alarms import decode_found
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
@@ -39,7 +40,15 @@ def decode_alarm(phase: PhaseDefinition, result: bytes) -> tuple[DisplayState, D
         value = decode_found(result).value
     except ValueError:
         return None
-    return (ALARM, decode_for_display(value)) if value else (IDLE, DecodedResult(result, "idle", "no alarm"))
+    return (
+        (ALARM, decode_result(value, phase)) if value else (IDLE, DecodedResult(result, "idle", "no alarm"))
+    )
+
+
+def decode_phase_result(result: bytes, planned: PhaseDefinition | None) -> DecodedResult:
+    """Decode a phase's on-chain result. `planned` is None if the phase's definition is unknown."""
+    alarm = None if planned is None else decode_alarm(planned, result)
+    return decode_result(result, planned) if alarm is None else alarm[1]
 
 
 def release_label(definition: WorkflowDefinition | None) -> str:

@@ -9,7 +9,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from aggregator.console.attempt_view import AttemptView
-from aggregator.console.execution_state import decode_alarm, execution_display_state, release_label
+from aggregator.console.delivery_notes import DeliveryNote, phases_with_deliveries, with_deliveries
+from aggregator.console.execution_state import (
+    decode_alarm,
+    decode_phase_result,
+    execution_display_state,
+    release_label,
+)
 from aggregator.console.formats import (
     PHASES,
     WATCHING,
@@ -22,8 +28,9 @@ from aggregator.console.overview import Bar, Events, PhaseGraph, Times, build_ga
 from hourglass.chain.contract_errors import reason_for_failed_start
 from hourglass.reasons import Reason
 from hourglass.records.approvals import approval_states, parse_approvals
-from hourglass.records.result_text import DecodedResult, decode_for_display
+from hourglass.records.result_text import DecodedResult
 from hourglass.records.status_answers import Snapshot, best_snapshot_per_phase, decode_hex, describe_progress
+from hourglass.records.typed_results import decode_payload, decode_result
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.drawing.diagram import format_duration, format_threshold
 from hourglass.workflow.events import (
@@ -57,8 +64,10 @@ class PhaseSection:
     """The deadline, while the phase is waiting for a result."""
     start_failure: Reason | None = None
     """The reason why the phase could not start, if it failed to."""
-    notes: tuple[str, ...] = ()
-    """Additional sentences about the phase, supplied by the aggregator's extensions."""
+    notes: tuple[DeliveryNote, ...] = ()
+    """The deliveries of the phase's result or values."""
+    has_failed: bool = False
+    """True if the phase itself failed or timed out, whatever became of its deliveries."""
     approvals: tuple[str, ...] = ()
     """Sentences that list who has and has not approved, while the phase waits for approvals."""
 
@@ -87,7 +96,12 @@ class ExecutionPage:
     @property
     def failed(self) -> tuple[PhaseSection, ...]:
         """The phases that failed or timed out."""
-        return tuple(phase for phase in self.phases if phase.state.icon is Icon.FAILED)
+        return tuple(phase for phase in self.phases if phase.has_failed)
+
+    @property
+    def undelivered(self) -> tuple[PhaseSection, ...]:
+        """The phases with a delivery that has failed or was declined."""
+        return tuple(phase for phase in self.phases if any(note.is_problem for note in phase.notes))
 
 
 def execution_page(
@@ -97,7 +111,7 @@ def execution_page(
     definition: WorkflowDefinition | None,
     remembered: Sequence[AttemptView],
     status: Mapping[str, Any],
-    notes: Sequence[tuple[PhaseIndex, str]],
+    notes: Sequence[DeliveryNote],
     times: Times,
     now: ChainTime,
     names: OperatorNames,
@@ -112,10 +126,11 @@ def execution_page(
     started, ended = execution_time_span(events, times)
     as_of = now if ended is None else ended
     known = best_snapshot_per_phase(attempt.status for attempt in remembered)
-    states = tuple(
+    own_states = tuple(
         _most_advanced_state(state, known.get(index))
         for index, state in enumerate(phase_states(execution, definition, as_of))
     )
+    states = phases_with_deliveries(own_states, notes)
     chart = build_gantt_chart(
         events, times, as_of, [attempt.status for attempt in remembered], [state.icon for state in states]
     )
@@ -139,13 +154,14 @@ def execution_page(
             state=shown,
             terms=_phase_labels(planned) if planned else (),
             attempts=tuple(reversed(phase_attempts)),
-            result=None if state.completed is None else _decode_result(state.completed.result, planned),
+            result=None if state.completed is None else decode_phase_result(state.completed.result, planned),
             bars=chart.bars.get(index, ()),
-            deadline=state.started.deadline if state.started and shown in OPEN_STATES else None,
+            deadline=state.started.deadline if state.started and own_states[index] in OPEN_STATES else None,
             start_failure=reason_for_failed_start(errors[-1])
             if state.status is PhaseStatus.FAILED and errors
             else None,
-            notes=tuple(note for noted, note in notes if noted == index),
+            notes=tuple(note for note in notes if note.phase == index),
+            has_failed=own_states[index].icon is Icon.FAILED,
             approvals=tuple(
                 approval.describe(names.given)
                 for approval in approval_states(planned, parse_approvals(status["approvals"], index))
@@ -161,10 +177,10 @@ def execution_page(
     return ExecutionPage(
         execution_id=execution.execution_id,
         name=name,
-        state=execution_display_state(execution, states, bool(failing)),
+        state=with_deliveries(execution_display_state(execution, own_states, bool(failing)), notes),
         phases=sections,
         execution=execution,
-        payload=decode_for_display(execution.payload),
+        payload=decode_payload(execution.payload),
         started=started,
         ended=ended,
         length=chart.length,
@@ -175,11 +191,6 @@ def execution_page(
             section for section in sections if section.index in failing and section.index not in streams
         ),
     )
-
-
-def _decode_result(result: bytes, planned: PhaseDefinition | None) -> DecodedResult:
-    alarm = None if planned is None else decode_alarm(planned, result)
-    return decode_for_display(result) if alarm is None else alarm[1]
 
 
 def phase_states(
@@ -254,7 +265,8 @@ def task_page(task: ExecutionId, attempts: Sequence[AttemptView], now: ChainTime
         state=state,
         terms=(f"operator set {latest['operator_set'].rpartition('/')[2]}",),
         attempts=tuple(reversed(attempts)),
-        result=decode_for_display(decode_hex(latest["result"])) if latest["result"] else None,
+        result=decode_result(decode_hex(latest["result"])) if latest["result"] else None,
         deadline=latest["deadline"] if state.icon is Icon.RUNNING else None,
+        has_failed=state.icon is Icon.FAILED,
     )
     return ExecutionPage(task, "TaskMailbox task", state, (phase,))

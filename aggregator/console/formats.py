@@ -61,6 +61,8 @@ class Icon(Enum):
     """An empty ring."""
     FAILED = "failed"
     """A cross."""
+    WARNING = "warning"
+    """A triangle with an exclamation mark."""
     STOPPED = "stopped"
     """A dash, for a state that is neither a success nor a failure."""
 

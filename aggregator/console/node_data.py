@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 from aggregator.approvals import Approvals
 from aggregator.change_signal import ChangeSignal
+from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.metrics import MonitoredAttempt
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import StreamStatus
@@ -42,12 +43,10 @@ class ConsoleNode(Protocol):
         """Return an execution's status as JSON-compatible data, with `phases` as an asynchronous iterator."""
         ...
 
-    def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
-        """Return a state, such as the delivery state, for each result of an execution. Extensions supply the states."""
-        ...
-
-    def phase_notes(self, execution_id: ExecutionId) -> Sequence[tuple[PhaseIndex, str]]:
-        """Return the extensions' notes on the phases of an execution."""
+    def delivery_notes(
+        self, executions: Collection[ExecutionId]
+    ) -> Mapping[ExecutionId, Sequence[DeliveryNote]]:
+        """Return the deliveries that the extensions know, for each of these executions that has any."""
         ...
 
     def streams(self) -> Sequence[StreamStatus]:

@@ -18,7 +18,6 @@ from hourglass.workflow.drawing.layout import Box, lay_out
 from hourglass.workflow.drawing.svg import edge_path
 from hourglass.workflow.events import (
     ExecutionEvent,
-    PhaseCompleted,
     PhaseFailed,
     PhaseSkipped,
     PhaseTimedOut,
@@ -31,7 +30,6 @@ Events = Sequence[tuple[BlockNumber, ExecutionEvent]]
 LOCAL_CLOCK_THRESHOLD_S = 10
 """Duration below which an execution's chart uses the aggregator's clock instead of the coarser block timestamps."""
 END_EVENT_ICONS: dict[type[Any], Icon] = {
-    PhaseCompleted: Icon.DONE,
     PhaseTimedOut: Icon.FAILED,
     PhaseFailed: Icon.FAILED,
     PhaseSkipped: Icon.STOPPED,
@@ -88,7 +86,7 @@ def build_gantt_chart(
     """Build the Gantt chart of an execution's attempts.
 
     `as_of` is the execution's end time or the current time. `remembered` holds the attempts' status API data. `icons`
-    holds each phase's current icon, which is used for attempts that have no end event.
+    holds each phase's current icon, which is used for attempts that are open or completed.
     """
     found, spans = reconstruct_attempts(starmap(_BlockEvent, events)), []
     for attempt in found:

@@ -11,6 +11,7 @@ from aiohttp import web
 
 from aggregator.attempt.session import PhaseSession
 from aggregator.console.attempt_view import attempt_view
+from aggregator.console.delivery_notes import phases_with_deliveries, with_deliveries
 from aggregator.console.execution_list import Search, search_executions
 from aggregator.console.execution_state import execution_display_state, release_label
 from aggregator.console.execution_view import (
@@ -23,14 +24,13 @@ from aggregator.console.execution_view import (
 from aggregator.console.formats import Icon, OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.operator_list import summarize_operators
-from aggregator.console.rendering import render_chunks
+from aggregator.console.rendering import load_template, render_chunks
 from aggregator.console.results_over_time import MAX_EXECUTIONS, phase_outcomes, results_over_time
-from aggregator.console.stream_list import stream_rows
+from aggregator.console.stream_list import MAX_ROWS, StreamRow, execution_of, stream_rows
 from hourglass.certificate.slots import ContractKind
 from hourglass.monitoring.event_loop import LoopThrottle
-from hourglass.records.result_text import decode_for_display
 from hourglass.records.status_answers import decode_hex
-from hourglass.records.stream_health import describe_problems
+from hourglass.records.typed_results import decode_payload, decode_result
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
 
@@ -54,15 +54,29 @@ class ConsolePage:
 
 
 @dataclass(frozen=True, slots=True)
+class ConsoleSection:
+    """A section that an extension adds to the top of the console's first page."""
+
+    template: Path
+    """A Jinja template, which receives the loaded value as `section`."""
+    load: Callable[[ConsoleData], Awaitable[object | None]]
+    """Returns the section's data, or None to omit the section. Other page views wait meanwhile."""
+
+
+@dataclass(frozen=True, slots=True)
 class Pages:
     """Renders the console pages that show the node's data."""
 
     data: ConsoleData
     names: OperatorNames
     extension_pages: Sequence[ConsolePage] = ()
+    sections: Sequence[ConsoleSection] = ()
 
     async def render_execution_list(self, params: Mapping[str, str]) -> BytesIO:
-        """Render the execution list for the given URL query parameters."""
+        """Render the execution list for the given URL query parameters. Without any, the extensions' sections lead."""
+        is_front = Search.parse(params) == Search()
+        loaded = [(section, await section.load(self.data)) for section in self.sections if is_front]
+        sections = [(load_template(section.template), data) for section, data in loaded if data is not None]
         history = self.data.history
         found = search_executions(history, Search.parse(params))
         # Copy the events, because a reorg may remove some while block timestamps are being read.
@@ -75,28 +89,31 @@ class Pages:
             ),
             self.data.definitions(execution.workflow_id for execution in found.executions),
         )
-        failing = self.data.node.failing_quorums({execution.execution_id for execution in found.executions})
+        listed = {execution.execution_id for execution in found.executions}
+        failing, deliveries = self.data.node.failing_quorums(listed), self.data.node.delivery_notes(listed)
         rows = []
         for execution, execution_events in zip(found.executions, events, strict=True):
             began, ended = execution_time_span(execution_events, times)
             definition = definitions.get(execution.workflow_id)
             phases = phase_states(execution, definition, self.data.now if ended is None else ended)
+            state = execution_display_state(execution, phases, execution.execution_id in failing)
+            notes = deliveries.get(execution.execution_id, ())
             rows.append(
                 {
                     "id": "0x" + execution.execution_id.hex(),
                     "name": history.names.get(execution.workflow_id, "unnamed"),
                     "version": self.data.version(execution.workflow_id),
                     "release": release_label(definition),
-                    "state": execution_display_state(execution, phases, execution.execution_id in failing),
+                    "state": with_deliveries(state, notes),
                     "is_running": execution.status is ExecutionStatus.RUNNING,
-                    "phases": phases,
-                    "payload": decode_for_display(execution.payload).text if execution.payload else "",
+                    "phases": phases_with_deliveries(phases, notes),
+                    "payload": decode_payload(execution.payload).text if execution.payload else "",
                     "block": execution_events[0][0],
                     "began": began,
                     "ended": ended,
                 }
             )
-        return await self._render("executions.html", "executions", found=found, rows=rows)
+        return await self._render("executions.html", "executions", found=found, rows=rows, sections=sections)
 
     async def render_task_list(self) -> BytesIO:
         """Render the list of open and recent TaskMailbox tasks."""
@@ -106,10 +123,13 @@ class Pages:
 
     async def render_stream_list(self) -> BytesIO:
         """Render the running streams and their problems."""
+        rows = self._list_streams()
+        return await self._render("streams.html", "streams", rows=rows[:MAX_ROWS], total=len(rows))
+
+    def _list_streams(self) -> list[StreamRow]:
         streams = self.data.node.streams()
-        return await self._render(
-            "streams.html", "streams", rows=stream_rows(streams, self.names), total=len(streams)
-        )
+        notes = self.data.node.delivery_notes(set(map(execution_of, streams))) if streams else {}
+        return stream_rows(streams, self.names, notes)
 
     async def render_extension_page(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
         """Render a page that an extension provides. Return None if the requested item does not exist."""
@@ -121,10 +141,16 @@ class Pages:
 
         If `alone` is True, the page is a self-contained HTML file.
         """
+        known = self.data.history.executions.get(execution_id)
+        definitions = await self.data.definitions([known.workflow_id] if known else [])
+        planned = dict(enumerate(phase for found in definitions.values() for phase in found.phases))
         status = self.data.node.execution_status(execution_id)
-        notes = self.data.node.phase_notes(execution_id)
+        notes = self.data.node.delivery_notes({execution_id}).get(execution_id, ())
         status["approvals"] = self.data.approvals.list_execution_approvals(execution_id)
-        attempts = [attempt_view(attempt, self.names) async for attempt in status["phases"]]
+        attempts = [
+            attempt_view(attempt, self.names, planned.get(attempt["phase"]))
+            async for attempt in status["phases"]
+        ]
         history = self.data.history
         execution = history.executions.get(execution_id)
         if execution is None:
@@ -134,10 +160,7 @@ class Pages:
             view = task_page(execution_id, attempts, self.data.now)
             return await self._render("execution.html", "executions", alone, view=view, streams=())
         events = tuple(history.events[execution_id])
-        times, definitions = await asyncio.gather(
-            self.data.block_timestamps(block for block, _ in events),
-            self.data.definitions([execution.workflow_id]),
-        )
+        times = await self.data.block_timestamps(block for block, _ in events)
         workflow = execution.workflow_id
         name, definition = history.names.get(workflow, "unnamed"), definitions.get(workflow)
         view = execution_page(
@@ -154,10 +177,8 @@ class Pages:
             self.data.version(workflow),
             self.data.node.failing_quorums({execution_id}).get(execution_id, ()),
         )
-        own = [stream for stream in self.data.node.streams() if stream["execution"] == status["execution"]]
-        return await self._render(
-            "execution.html", "executions", alone, view=view, streams=stream_rows(own, self.names)
-        )
+        own = [row for row in self._list_streams() if row.status["execution"] == status["execution"]]
+        return await self._render("execution.html", "executions", alone, view=view, streams=own)
 
     async def render_workflow(self, workflow_id: WorkflowId) -> BytesIO | None:
         """Render a workflow's results over time, or return None if the workflow is unknown."""
@@ -168,12 +189,16 @@ class Pages:
         definition = (await self.data.definitions([workflow_id])).get(workflow_id)
         if definition is None:
             return None
-        delivered = self.data.node.result_states
+        executions = executions[-MAX_EXECUTIONS:]
+        notes = self.data.node.delivery_notes({execution.execution_id for execution in executions})
         latest = await LoopThrottle().collect(
             phase_outcomes(
-                execution, history.events.get(execution.execution_id, ()), delivered(execution.execution_id)
+                execution,
+                history.events.get(execution.execution_id, ()),
+                definition,
+                notes.get(execution.execution_id, ()),
             )
-            for execution in executions[-MAX_EXECUTIONS:]
+            for execution in executions
         )
         phases = results_over_time(latest, definition)
         times = await self.data.block_timestamps(
@@ -194,7 +219,7 @@ class Pages:
                 "execution": equivocation["slot"]["execution"],
                 "phase": equivocation["slot"]["phase"],
                 "values": [
-                    decode_for_display(decode_hex(equivocation[statement]["result"])).text
+                    decode_result(decode_hex(equivocation[statement]["result"])).text
                     for statement in ("first", "second")
                 ],
             }
@@ -207,10 +232,10 @@ class Pages:
     ) -> BytesIO:
         """Render a template, yielding to the event loop between chunks. `here` selects the navigation entry."""
         node = self.data.node
-        streams = node.streams()
+        streams = self._list_streams()
         frame = {
             "has_streams": bool(streams),
-            "troubled_streams": sum(bool(describe_problems(stream["health"], {})) for stream in streams),
+            "troubled_streams": sum(stream.has_problem for stream in streams),
             "here": here,
             "head": node.head,
             "has_tasks": node.mailbox_tasks() is not None,
@@ -235,7 +260,7 @@ def _task_row(session: PhaseSession, now: ChainTime) -> dict[str, Any]:
         "release": "",
         "is_running": state.icon is Icon.RUNNING,
         "phases": (state,),
-        "payload": decode_for_display(terms.payload).text,
+        "payload": decode_result(terms.payload).text,
         "began": terms.started_at,
         "ended": None,
     }

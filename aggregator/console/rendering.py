@@ -69,7 +69,7 @@ def render_chunks(template: str | Path, standalone: bool = False, **values: Any)
     If `standalone` is True, the assets are embedded in the page, and the page may not load other resources.
     """
     inline = {name: Markup(asset.content.decode()) for name, asset in assets().items()} if standalone else {}
-    page = _load_template(template)
+    page = load_template(template)
     stream = page.stream(assets=assets(), inline=inline, standalone=standalone, **values)
     stream.enable_buffering(FRAGMENTS_PER_CHUNK)
     return stream
@@ -78,13 +78,13 @@ def render_chunks(template: str | Path, standalone: bool = False, **values: Any)
 def precompile_templates(extra: Iterable[Path] = ()) -> None:
     """Compile the console's templates and `extra` in advance, so that the first request is fast."""
     for name in _jinja_environment().list_templates():
-        _load_template(name)
+        load_template(name)
     for path in extra:
-        _load_template(path)
+        load_template(path)
 
 
 @cache
-def _load_template(template: str | Path) -> Template:
+def load_template(template: str | Path) -> Template:
     """Load one of the console's templates by name, or an extension's by path."""
     if isinstance(template, str):
         return _jinja_environment().get_template(template)

@@ -11,8 +11,9 @@ from typing import Any
 
 from aggregator.attempt.timings import ResponseKind, short_hash
 from aggregator.console.formats import OperatorNames, format_seconds, result_label
-from hourglass.records.result_text import decode_for_display
 from hourglass.records.status_answers import Snapshot, WeightedResponses
+from hourglass.records.typed_results import decode_result
+from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.speculation import format_round
 
@@ -121,7 +122,9 @@ class ResponseChart:
         return tuple(sorted(self.rows, key=lambda row: -row.share)[:MAX_ROWS])
 
 
-def build_chart(phase: Snapshot, counted: WeightedResponses, names: OperatorNames) -> ResponseChart:
+def build_chart(
+    phase: Snapshot, counted: WeightedResponses, names: OperatorNames, planned: PhaseDefinition | None = None
+) -> ResponseChart:
     """Build the response chart of the attempt's current slot. `counted` holds that slot's responses and their stake."""
     responses = [response for response in phase["answers"] if response["tick"] == phase["tick"]]
     # In a CONTINUOUS phase the recorded steps belong to the first tick, so omit them.
@@ -163,7 +166,7 @@ def build_chart(phase: Snapshot, counted: WeightedResponses, names: OperatorName
                 0, ResponseMark(x, kind, number, _describe_response(response, number, began))
             )
     rows = tuple(
-        _operator_row(operator, counted, marks.get(operator, ()), names, bool(phase["tick"]))
+        _operator_row(operator, counted, marks.get(operator, ()), names, bool(phase["tick"]), planned)
         for operator, answer in counted.answers.by_operator.items()
         if operator in marks or answer.problem or not answer.signed
     )
@@ -212,6 +215,7 @@ def _operator_row(
     marks: Iterable[ResponseMark],
     names: OperatorNames,
     in_tick: bool,
+    planned: PhaseDefinition | None,
 ) -> OperatorRow:
     answer = counted.answers.by_operator[operator]
     problem, observed = answer.problem, answer.observed
@@ -221,7 +225,7 @@ def _operator_row(
         names.display_name(operator),
         counted.min_stake_share(counted.weights[operator]),
         tuple(marks),
-        "" if observed is None else decode_for_display(observed, of_tick=in_tick).text,
+        "" if observed is None else decode_result(observed, planned, of_tick=in_tick).text,
         bool(answer.signed),
         reason.summary if reason else problem.code if problem else "",
         reason.advice if reason else "",

@@ -4,15 +4,16 @@ Chart positions are fractions from 0 to 1, so the chart scales to any screen.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from aggregator.console.execution_state import decode_alarm
+from aggregator.console.delivery_notes import DeliveryNote, with_deliveries, worst_delivery
+from aggregator.console.execution_state import decode_alarm, decode_phase_result
 from aggregator.console.formats import PHASES, DisplayState
 from aggregator.console.overview import Events
-from hourglass.records.result_text import DecodedResult, decode_for_display
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.records.result_text import DecodedResult
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseFailed, PhaseTimedOut
-from hourglass.workflow.execution import ExecutionState, PhaseStatus
+from hourglass.workflow.execution import ExecutionState, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 MAX_EXECUTIONS = 200
@@ -56,8 +57,9 @@ class PhaseResults:
     """The outcomes, oldest first."""
     marks: tuple[Mark, ...]
     """The chart points. Empty unless most results are numeric."""
-    lowest: int = 0
-    highest: int = 0
+    lowest: str = ""
+    highest: str = ""
+    """The formatted ends of the chart's scale."""
 
     @property
     def line(self) -> str:
@@ -73,21 +75,40 @@ class PhaseResults:
 
 
 def phase_outcomes(
-    execution: ExecutionState, events: Events, delivered: Mapping[PhaseIndex, str]
+    execution: ExecutionState, events: Events, definition: WorkflowDefinition, notes: Sequence[DeliveryNote]
 ) -> dict[PhaseIndex, Outcome]:
-    """Return the outcome of each ended phase of an execution. `delivered` holds each result's delivery state."""
+    """Return the outcome of each ended phase of an execution. `notes` holds the execution's deliveries."""
     blocks = {event.phase_index: block for block, event in events if isinstance(event, PHASE_END_EVENTS)}
     return {
-        index: Outcome(
-            "0x" + execution.execution_id.hex(),
+        index: _build_outcome(
+            execution,
+            phase,
             blocks[index],
-            PHASES[phase.status],
-            None if phase.completed is None else decode_for_display(phase.completed.result),
-            delivered.get(index, ""),
+            definition.phases[index],
+            [note for note in notes if note.phase == index],
         )
         for index, phase in execution.phases.items()
         if index in blocks and (phase.completed is not None or phase.status in MISSED)
     }
+
+
+def _build_outcome(
+    execution: ExecutionState,
+    phase: PhaseState,
+    block: BlockNumber,
+    planned: PhaseDefinition,
+    notes: Sequence[DeliveryNote],
+) -> Outcome:
+    result = None if phase.completed is None else phase.completed.result
+    alarm = None if result is None else decode_alarm(planned, result)
+    unfinished = worst_delivery(notes)
+    return Outcome(
+        "0x" + execution.execution_id.hex(),
+        block,
+        with_deliveries(PHASES[phase.status] if alarm is None else alarm[0], notes),
+        None if result is None else decode_phase_result(result, planned),
+        unfinished.word.lower() if unfinished else "delivered" if notes else "",
+    )
 
 
 def results_over_time(
@@ -97,9 +118,7 @@ def results_over_time(
     found: dict[PhaseIndex, list[Outcome]] = {}
     for outcomes in executions:
         for index, outcome in outcomes.items():
-            alarm = outcome.result and decode_alarm(definition.phases[index], outcome.result.data)
-            shown = replace(outcome, state=alarm[0], result=alarm[1]) if alarm else outcome
-            found.setdefault(index, []).append(shown)
+            found.setdefault(index, []).append(outcome)
     return tuple(
         _phase_results(definition.phases[index].name, sorted(outcomes, key=lambda ended: ended.block))
         for index, outcomes in sorted(found.items())
@@ -107,20 +126,18 @@ def results_over_time(
 
 
 def _phase_results(name: str, outcomes: Sequence[Outcome]) -> PhaseResults:
-    numbers = [
-        outcome.result.number for outcome in outcomes if outcome.result and outcome.result.number is not None
-    ]
-    results = sum(outcome.result is not None for outcome in outcomes)
-    if len(numbers) < 2 or 2 * len(numbers) <= results:
+    decoded = [outcome.result for outcome in outcomes if outcome.result]
+    numbers = [(result.number, result.value) for result in decoded if result.number is not None]
+    if len(numbers) < 2 or 2 * len(numbers) <= len(decoded):
         return PhaseResults(name, tuple(outcomes), ())
-    lowest, highest = min(numbers), max(numbers)
+    (lowest, lowest_text), (highest, highest_text) = min(numbers), max(numbers)
     first, length = outcomes[0].block, max(1, outcomes[-1].block - outcomes[0].block)
     marks = tuple(
         Mark((outcome.block - first) / length, _relative_y_position(outcome, lowest, highest), outcome)
         for outcome in outcomes
         if outcome.result is None or outcome.result.number is not None
     )
-    return PhaseResults(name, tuple(outcomes), marks, lowest, highest)
+    return PhaseResults(name, tuple(outcomes), marks, lowest_text, highest_text)
 
 
 def _relative_y_position(outcome: Outcome, lowest: int, highest: int) -> float:

@@ -1,6 +1,6 @@
 """The console's HTTP routes: pages, static assets, and the event stream that triggers live reloads.
 
-    GET  /console/                 the execution list, with search and filters
+    GET  /console/                 the extensions' sections, and the execution list with search and filters
     GET  /console/executions/{id}  one execution; append `.html` to download a self-contained file
     GET  /console/workflows/{id}   a workflow's results over time
     GET  /console/tasks            TaskMailbox tasks, if the node serves them
@@ -24,7 +24,7 @@ from aggregator.config import ConsoleConfig
 from aggregator.console.access import HEADERS, SESSION_S, AccessDecision, ConsoleAccess
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData
-from aggregator.console.pages import ConsolePage, Pages
+from aggregator.console.pages import ConsolePage, ConsoleSection, Pages
 from aggregator.console.rendering import assets, precompile_templates, render_page
 from hourglass.monitoring.status_server import RequestHandler, reject_dns_rebinding
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
@@ -52,12 +52,18 @@ class Console:
     """The web console's request handlers. The constructor raises ConfigError(KEY_UNUSABLE) for an unusable token."""
 
     def __init__(
-        self, data: ConsoleData, config: ConsoleConfig, extension_pages: Sequence[ConsolePage] = ()
+        self,
+        data: ConsoleData,
+        config: ConsoleConfig,
+        extension_pages: Sequence[ConsolePage] = (),
+        sections: Sequence[ConsoleSection] = (),
     ) -> None:
-        self._pages = Pages(data, OperatorNames(config.names), extension_pages)
+        self._pages = Pages(data, OperatorNames(config.names), extension_pages, sections)
         self._access = ConsoleAccess.read(config.token_file)
         self._request_lock = asyncio.Lock()
-        precompile_templates(page.template for page in extension_pages)
+        precompile_templates(
+            [*(page.template for page in extension_pages), *(section.template for section in sections)]
+        )
 
     @property
     def routes(self) -> list[web.RouteDef]:

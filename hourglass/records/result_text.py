@@ -68,35 +68,36 @@ class DecodedResult:
         return value + (", and stop" if self.stops else "")
 
 
-def decode_for_display(data: bytes, *, of_tick: bool = False) -> DecodedResult:
+def decode_for_display(
+    data: bytes, *, of_tick: bool = False, decode_value: Callable[[bytes], DecodedResult] | None = None
+) -> DecodedResult:
     """Decode a result for display. Data of an unrecognized type is shown in hexadecimal.
 
     Set `of_tick` if the data is the value of a single tick. Such data includes a flag that says whether this is the
-    last tick.
+    last tick. `decode_value` replaces `decode_single_value`, for a caller that knows more about the values' type.
     """
+    decode_value = decode_value or decode_single_value
     if of_tick:
         with suppress(ValueError):
             tick = decode_certified_value(data)
-            return replace(decode_for_display(tick.value), stops=tick.stop)
+            return replace(decode_for_display(tick.value, decode_value=decode_value), stops=tick.stop)
     with suppress(ValueError):
         latest = decode_stream_result(data)
-        value = (
-            "no value" if latest.value is None else f"the latest {_decode_single_value(latest.value).text}"
-        )
+        value = "no value" if latest.value is None else f"the latest {decode_value(latest.value).text}"
         return DecodedResult(data, LATEST, f"{latest.count} of {latest.ticks} ticks: {value}")
     with suppress(ValueError):
         # An idle result is one word, which only its phase's definition distinguishes from a number.
         if alarm := decode_found(data):
-            return DecodedResult(data, LATEST, f"alarm: {_decode_single_value(alarm.value).text}")
+            return DecodedResult(data, LATEST, f"alarm: {decode_value(alarm.value).text}")
     try:
         series = decode_series(data)
     except ValueError:
-        return _decode_single_value(data)
-    values = ", ".join(f"{tick}: {_format_item(value)}" for tick, value in series)
+        return decode_value(data)
+    values = ", ".join(f"{tick}: {_format_item(decode_value(value))}" for tick, value in series)
     return DecodedResult(data, SERIES, f"{series.count} of {series.ticks} ticks: {values}")
 
 
-def _decode_single_value(data: bytes) -> DecodedResult:
+def decode_single_value(data: bytes) -> DecodedResult:
     """Decode a value that is not a series."""
     with suppress(ValueError):
         text = TEXT.decode(data)
@@ -117,10 +118,9 @@ def _decode_single_value(data: bytes) -> DecodedResult:
     return DecodedResult(data, "bytes", "0x" + data.hex() if data else "nothing")
 
 
-def _format_item(data: bytes) -> str:
+def _format_item(reading: DecodedResult) -> str:
     """Format one value of a series. Numbers get no thousands separators, because commas separate the values."""
-    reading = _decode_single_value(data)
-    return reading.text if reading.number is None else str(reading.number)
+    return reading.text if reading.number is None else reading.value.replace(",", "")
 
 
 def _decode_list_result(

@@ -5,7 +5,7 @@ Production nodes with default timing run on virtual time, without speculative ex
 
 import asyncio
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from pathlib import Path
@@ -22,7 +22,7 @@ from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
 from hourglass import Context, Workflow, delivered
 from hourglass.certificate.digests import definition_hash
-from hourglass.chain.calls import ExecuteWorkflow
+from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
@@ -39,6 +39,7 @@ from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.handlers import context_for
 from hourglass.testing.memory_settings import (
@@ -163,8 +164,15 @@ def prepare_payload(ledger: LongLedger, scenario: Scenario) -> bytes:
     return encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, data))
 
 
-async def execute_on_ethereum(scenario: Scenario) -> dict[str, PhaseStatus]:
-    """Run one execution with one operator, and return each phase's final status."""
+Visit = Callable[[aggregator_node.AggregatorNode, LongLedger, Account, bool], Awaitable[None]]
+"""Receives the aggregator, the chain, the author's account, and whether the execution has ended."""
+
+
+async def execute_on_ethereum(scenario: Scenario, visit: Visit | None = None) -> dict[str, PhaseStatus]:
+    """Run one execution with one operator, and return each phase's final status.
+
+    `visit` is called during the first phase, and again at the end.
+    """
     workflow, definition = scenario.workflow, scenario.workflow.compile()
     admin, submitter = new_account(), new_account()
     settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), AVS, admin.address)
@@ -198,23 +206,30 @@ async def execute_on_ethereum(scenario: Scenario) -> dict[str, PhaseStatus]:
     performer = DirectPerformer({definition_hash(definition): workflow}, egress=egress)
     handlers = Handlers(performer, config.handler_timeout_s)
     connections = Connections(chain, MemoryBus(hub), signer, handlers, initiators=MemoryInitiators(chain))
+    started: list[aggregator_node.AggregatorNode] = []
     aggregator = aggregator_node.run(
         aggregator_settings(chain_settings),
         chain,
         MemoryBus(hub),
         submitter,
-        lambda _: None,
+        started.append,
         aggregator_node.Contracts(get_execution_number=deliveries.get_execution_number),
-        extensions=aggregator_extensions(deliveries=deliveries),
+        extensions=aggregator_extensions(
+            deliveries=deliveries, schedules=MemorySchedules(chain) if visit else None
+        ),
     )
     async with asyncio.TaskGroup() as group:
         nodes = [group.create_task(node) for node in (aggregator, agent_node.run(config, connections))]
-        for _ in range(60):
+        for block in range(60):
             await asyncio.sleep(BLOCK_S)
+            if visit and block == 1:
+                await visit(started[0], ledger, admin, False)
             ledger.mine(BLOCK_S)
             (execution,) = ledger.latest_block.state.executions.values()
             if execution.status is not ExecutionStatus.RUNNING:
                 break
+        if visit:
+            await visit(started[0], ledger, admin, True)
         for node in nodes:
             node.cancel()
     return {

@@ -1,6 +1,6 @@
 """The aggregator extension that delivers results to consumer contracts and stream values to feeds, on all chains."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -8,6 +8,7 @@ from typing import Any
 from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
 
+from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.leader_rotation import DELIVERY_RETRY_POLICY
 from aggregator.responses import ResponseHandler
@@ -23,6 +24,7 @@ from hourglass.extensions.delivery.audit.feed_logs import FeedLogs
 from hourglass.extensions.delivery.audit.job import FeedAuditWork
 from hourglass.extensions.delivery.audit.metrics import audit_metric_families
 from hourglass.extensions.delivery.audit.witness import Witness
+from hourglass.extensions.delivery.console_notes import describe_deliveries, describe_feeds
 from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResult
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
@@ -39,7 +41,7 @@ from hourglass.extensions.delivery.metrics import (
 )
 from hourglass.extensions.delivery.routes import report_routes
 from hourglass.extensions.delivery.sponsorship import DeliveryPayers, classify_delivery_sponsor
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, ExecutionId
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,16 +149,14 @@ class DeliveryExtension(Extension):
             "feeds": [status for job in self._feeds for status in job.status(execution_id)],
         }
 
-    def phase_notes(self, execution_id: ExecutionId) -> Iterator[tuple[PhaseIndex, str]]:
-        """Describe each delivery and feed of an execution in one sentence."""
-        for statuses in self.execution_status(execution_id).values():
-            for status in statuses:
-                yield status["phase"], _describe_status(status)
-
-    def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
-        """Return the state of each delivery on the source chain."""
-        results = () if self._local is None else self._local.pending.deliveries_for_execution(execution_id)
-        return {result.arguments.phase_index: result.state for result in results}
+    def delivery_notes(self, executions: Collection[ExecutionId]) -> Iterator[DeliveryNote]:
+        """Describe each delivery and feed of these executions, on all chains."""
+        if self._local is not None:
+            yield from describe_deliveries(self._local, executions)
+        for job in self._remote:
+            yield from describe_deliveries(job, executions, job.chain_id)
+        for feeds in self._feeds:
+            yield from describe_feeds(feeds, executions)
 
 
 def _build_local_job(core: NodeCore, deliveries: Deliveries) -> DeliveryWork:
@@ -260,11 +260,3 @@ def _build_check_job(
         deliveries_address=deliveries,
         drivers=core.phases.drivers,
     )
-
-
-def _describe_status(status: Mapping[str, Any]) -> str:
-    tries = f" after {status['tries']} tries" if status.get("tries", 0) > 1 else ""
-    error = f": {status['error']}" if status["error"] else ""
-    chain_suffix = f" on chain {status['chain_id']}" if "chain_id" in status else ""
-    subject = f"Feed {status['feed']}" if "feed" in status else "Delivery to the consumer contract"
-    return f"{subject}{chain_suffix}: {status['state']}{tries}{error}"

@@ -8,10 +8,15 @@ from aiohttp import web
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import ConsolePage
 from hourglass.common.keccak import keccak
-from hourglass.extensions.schedules.console_view import add_trigger_names, build_schedule_page
+from hourglass.extensions.schedules.console_view import (
+    MAX_DISPLAYED_RUNS,
+    add_trigger_names,
+    build_schedule_page,
+)
 from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.starting_event import is_phase_result_log, name_topics_of
 
 TEMPLATES = Path(__file__).parent / "templates"
 ADDRESS = "{address:0x[0-9a-fA-F]{40}}"
@@ -48,8 +53,9 @@ class SchedulePages:
 
     async def _load_list(self, data: ConsoleData, _: web.Request) -> dict[str, object]:
         runs = _runs_by_initiator(data)
+        notes = data.node.delivery_notes({run.execution_id for latest in runs.values() for run in latest})
         rows = [
-            build_schedule_page(schedule, runs.get(schedule.stands.schedule, ()), data.now)
+            build_schedule_page(schedule, runs.get(schedule.stands.schedule, ()), data.now, notes=notes)
             for schedule in await self._list_schedules(data)
         ]
         return {"rows": rows, "is_served": self.starts is not None}
@@ -60,15 +66,21 @@ class SchedulePages:
         address = Address(bytes.fromhex(request.match_info["address"][2:]))
         for schedule in await self._list_schedules(data):
             if schedule.stands.schedule == address:
-                runs, missed = _runs_by_initiator(data), await self.starts.latest_missed_occurrence(address)
-                return {"view": build_schedule_page(schedule, runs.get(address, ()), data.now, missed)}
+                missed = await self.starts.latest_missed_occurrence(address)
+                runs = _runs_by_initiator(data).get(address, ())
+                notes = data.node.delivery_notes({run.execution_id for run in runs})
+                return {"view": build_schedule_page(schedule, runs, data.now, missed, notes)}
         return None
 
     async def _list_schedules(self, data: ConsoleData) -> list[ScheduleSnapshot]:
         """Return all schedules. A schedule that waits for another workflow's results includes that workflow's name."""
         schedules = () if self.starts is None else self.starts.snapshots()
         awaited = (schedule.stands.awaits for schedule in schedules)
-        name_hashes = {event.topics[-2] for event in awaited if event and event.topics}
+        name_hashes = {
+            name_topics_of(event.topics)[0]
+            for event in awaited
+            if event and is_phase_result_log(event.topics)
+        }
         names = data.history.names if any(name_hashes) else {}
         ids = [workflow_id for workflow_id, name in names.items() if keccak(name.encode()) in name_hashes]
         definitions = tuple((await data.definitions(ids)).values()) if ids else ()
@@ -79,4 +91,4 @@ def _runs_by_initiator(data: ConsoleData) -> dict[Address, list[ExecutionState]]
     runs: dict[Address, list[ExecutionState]] = {}
     for execution in data.history.executions.values():
         runs.setdefault(execution.initiator, []).append(execution)
-    return runs
+    return {initiator: started[-MAX_DISPLAYED_RUNS:] for initiator, started in runs.items()}

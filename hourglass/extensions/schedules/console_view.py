@@ -1,8 +1,9 @@
 """View models for the console's schedule pages. This module does no I/O."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from aggregator.console.delivery_notes import DeliveryNote, with_deliveries
 from aggregator.console.formats import EXECUTIONS, DisplayState
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
@@ -16,7 +17,7 @@ from hourglass.extensions.schedules.contracts.status import (
 from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution import ExecutionState
-from hourglass.workflow.identifiers import ChainTime
+from hourglass.workflow.identifiers import ChainTime, ExecutionId
 from hourglass.workflow.starting_event import is_phase_result_log, name_topics, name_topics_of
 
 MAX_DISPLAYED_RUNS = 12
@@ -55,11 +56,12 @@ def build_schedule_page(
     executions: Sequence[ExecutionState],
     now: ChainTime,
     before: MissedOccurrence | None = None,
+    notes: Mapping[ExecutionId, Sequence[DeliveryNote]] | None = None,
 ) -> SchedulePage:
     """Build the data for a schedule's page.
 
     `executions` are the executions that the schedule has started. `before` is the schedule's latest occurrence if that
-    occurrence was skipped or missed.
+    occurrence was skipped or missed. `notes` holds the executions' deliveries.
     """
     status = describe_schedule(scheduled.stands, now, scheduled.due, scheduled.error, before)
     if scheduled.stands.is_paused:
@@ -69,7 +71,11 @@ def build_schedule_page(
     else:
         state = "runs" if status.cause is None else "needs attention"
     runs = tuple(
-        ("0x" + run.execution_id.hex(), EXECUTIONS[run.status]) for run in executions[-MAX_DISPLAYED_RUNS:]
+        (
+            "0x" + run.execution_id.hex(),
+            with_deliveries(EXECUTIONS[run.status], (notes or {}).get(run.execution_id, ())),
+        )
+        for run in executions[-MAX_DISPLAYED_RUNS:]
     )
     return SchedulePage(scheduled.stands, state, status, runs)
 

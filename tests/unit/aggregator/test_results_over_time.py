@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.console.overview import Events
 from aggregator.console.rendering import render_page
 from aggregator.console.results_over_time import MAX_TABLE_ROWS, phase_outcomes, results_over_time
@@ -46,7 +47,9 @@ def ended(number: int, result: bytes | None) -> tuple[ExecutionState, Events]:
 def shown(*results: bytes | None) -> str:
     executions = [ended(10 * number, one) for number, one in enumerate(results, 1)]
     outcomes = [
-        phase_outcomes(*one, {FIRST: "delivered"} if number == 0 else {})
+        phase_outcomes(
+            *one, oracle.compile(), [] if number else [DeliveryNote(one[0].execution_id, FIRST, "delivered")]
+        )
         for number, one in enumerate(executions)
     ]
     found = results_over_time(outcomes, oracle.compile())

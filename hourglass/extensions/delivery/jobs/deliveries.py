@@ -42,6 +42,7 @@ from hourglass.extensions.delivery.contracts.port import (
 )
 from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.jobs.pending_results import (
+    STREAM_RESULT_NOT_DELIVERED,
     PendingDeliveries,
     PendingDelivery,
     WorkflowPhase,
@@ -340,10 +341,7 @@ class DeliveryWork(Work[PendingDelivery]):
 
     async def _prepare_delivery(self, delivery: PendingDelivery) -> DeliverResult | DeliveryRefusal:
         if self.is_stream is not None and await self.is_stream(*delivery.workflow_phase):
-            return DeliveryRefusal(
-                RefusalOutcome.DECLINED,
-                "a stream phase delivers its values to a feed, so its final result is not delivered",
-            )
+            return DeliveryRefusal(RefusalOutcome.DECLINED, STREAM_RESULT_NOT_DELIVERED)
         return await self.deliveries.prepare_delivery(delivery.arguments, self.turns.me)
 
     async def deliver_in_same_block(self, send: SendCall, submitted: SubmitPhaseResult) -> None:

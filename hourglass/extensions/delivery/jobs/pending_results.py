@@ -19,6 +19,7 @@ from aggregator.leader_rotation import (
     RetryState,
     WorkState,
 )
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import (
@@ -90,6 +91,11 @@ MAX_ABANDONED = 1_000
 
 A user can still deliver a dropped result with `hourglass workflow deliver`.
 """
+MAX_DROPPED = 10_000
+"""Maximum number of dropped deliveries whose keys are kept: one for each execution that the console lists."""
+STREAM_RESULT_NOT_DELIVERED = (
+    "a stream phase delivers its values to a feed, so its final result is not delivered"
+)
 UNKNOWN_BLOCK = BlockNumber(-1)
 """The block number that is recorded when the real block is unknown.
 
@@ -175,6 +181,10 @@ class PendingDeliveries:
     """
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
+    dropped: BoundedCache[ResultKey, None] = field(
+        default_factory=lambda: BoundedCache(MAX_DROPPED), kw_only=True
+    )
+    """The results that were removed from `deliveries` undelivered, so that the console shows no success for them."""
     _latest_number: int = 0
     _earliest_number: int = 1
     _started: dict[ExecutionId, _StartedExecution] = field(default_factory=dict)
@@ -274,6 +284,7 @@ class PendingDeliveries:
                 self._ended[event.execution_id] = block
             case Delivered():
                 key = event.execution_id, event.phase_index
+                self.dropped.discard(key)
                 if (started := self._started.get(event.execution_id)) is not None:
                     self._update_last_processed(event.consumer, started.workflow_id, started.number)
                 if (found := self.deliveries.get(key)) is not None:
@@ -429,8 +440,12 @@ class PendingDeliveries:
             if delivery.progress.state in TERMINAL_STATES and key not in seen
         ]
         done = [key for key, delivery in self.deliveries.items() if (delivery.delivered or settled) < settled]
-        for key in {*done, *finished[:-MAX_ABANDONED], *unsponsored[:-MAX_ABANDONED]}:
+        abandoned = dict.fromkeys((*unsponsored[:-MAX_ABANDONED], *finished[:-MAX_ABANDONED]))
+        for key in done:
             del self.deliveries[key]
+        for key in abandoned:
+            if self.deliveries.pop(key).progress.error != STREAM_RESULT_NOT_DELIVERED:
+                self.dropped[key] = None
         self._pruned_through = BlockNumber(settled - 1)
 
     # ── Queries ───────────────────────────────────────────────────────────────────────────────────────

@@ -162,6 +162,17 @@ def test_what_is_over_is_forgotten_in_time_strangers_results_first(chain: Chain)
     assert len(states) < count
 
 
+def test_an_abandoned_result_stays_undelivered_after_its_details_are_dropped(chain: Chain) -> None:
+    chain.name()
+    for number in range(1, MAX_ABANDONED + 2 * MAX_REWIND_BLOCKS):
+        chain.run(number)
+        next(reversed(chain.owed.deliveries.values())).progress.mark_terminal(WorkState.GIVEN_UP, "")
+    first = execution(1), PHASE
+    assert (first in chain.owed.deliveries, first in chain.owed.dropped) == (False, True)
+    chain.say(Delivered(*first, FEED.account))
+    assert first not in chain.owed.dropped
+
+
 def test_whom_the_creator_comes_to_trust_is_no_stranger_for_ever(chain: Chain) -> None:
     chain.name()
     chain.owed.sponsorship.record_sponsorship((WORKFLOW, STRANGER), False)

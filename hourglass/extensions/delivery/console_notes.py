@@ -1,0 +1,61 @@
+"""Describes deliveries and feeds for the console."""
+
+from collections.abc import Collection, Iterator
+
+from aggregator.console.delivery_notes import DeliveryNote
+from aggregator.console.formats import DisplayState, Icon
+from aggregator.leader_rotation import WorkState
+from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
+from hourglass.extensions.delivery.jobs.pending_results import STREAM_RESULT_NOT_DELIVERED, PendingDelivery
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.workflow.identifiers import ExecutionId
+
+NOT_DELIVERED = DisplayState(Icon.FAILED, "Not delivered")
+FAILING = DisplayState(Icon.FAILED, "Delivery failing")
+UNFINISHED = {
+    WorkState.DUE: DisplayState(Icon.RUNNING, "Delivering"),
+    WorkState.FAILING: FAILING,
+    WorkState.GIVEN_UP: NOT_DELIVERED,
+    WorkState.DECLINED: DisplayState(Icon.WARNING, "Delivery declined"),
+}
+FEED_PROBLEMS = {
+    "failing": DisplayState(Icon.FAILED, "Feed failing"),
+    "halted": DisplayState(Icon.FAILED, "Feed halted"),
+    "declined": DisplayState(Icon.WARNING, "Feed not updated"),
+}
+
+
+def describe_deliveries(
+    job: DeliveryWork, executions: Collection[ExecutionId], chain_id: int | None = None
+) -> Iterator[DeliveryNote]:
+    """Describe the deliveries of these executions. `chain_id` is None for the source chain."""
+    subject = "Delivery to the consumer contract" + ("" if chain_id is None else f" on chain {chain_id}")
+    for key, delivery in job.pending.deliveries.items():
+        progress = delivery.progress
+        if key[0] in executions and progress.error != STREAM_RESULT_NOT_DELIVERED:
+            tries = f" after {progress.tries} tries" if progress.tries > 1 else ""
+            error = f": {progress.error}" if progress.error else ""
+            yield DeliveryNote(*key, f"{subject}: {delivery.state}{tries}{error}", _classify(delivery))
+    for key in job.pending.dropped:
+        if key[0] in executions:
+            yield DeliveryNote(
+                *key, f"{subject}: abandoned. The cause is no longer in memory.", NOT_DELIVERED
+            )
+
+
+def describe_feeds(job: StreamFeedWork, executions: Collection[ExecutionId]) -> Iterator[DeliveryNote]:
+    """Describe the feeds whose latest values came from these executions."""
+    sources = dict.fromkeys(tracked.value.execution_id for tracked in job.feeds.values())
+    for execution_id in (source for source in sources if source in executions):
+        for status in job.status(execution_id):
+            error = f": {status['error']}" if status["error"] else ""
+            sentence = f"Feed {status['feed']} on chain {status['chain_id']}: {status['state']}{error}"
+            yield DeliveryNote(execution_id, status["phase"], sentence, FEED_PROBLEMS.get(status["state"]))
+
+
+def _classify(delivery: PendingDelivery) -> DisplayState | None:
+    progress = delivery.progress
+    if delivery.delivered is not None:
+        return None
+    # A delivery that is unpaid, or whose chain is unreachable, stays due.
+    return FAILING if progress.state is WorkState.DUE and progress.error else UNFINISHED.get(progress.state)

@@ -1,0 +1,67 @@
+"""Decodes results and payloads with what the chain says about their types. This module does no I/O.
+
+A phase's definition states its decimals, and whether its values are Merkle roots. Any other type is inferred from the
+encoding.
+"""
+
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from hourglass.records.abi_values import format_abi_values, format_word
+from hourglass.records.result_text import DecodedResult, decode_for_display, decode_single_value
+from hourglass.workflow.decimals import decimals_of
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.identifiers import WORD_BYTES
+from hourglass.workflow.series import keyed_plan_of
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
+from hourglass.workflow.value_codecs import INT
+
+ABI_VALUES = "ABI values, with inferred types"
+
+
+def decode_result(
+    data: bytes, phase: PhaseDefinition | None = None, *, of_tick: bool = False
+) -> DecodedResult:
+    """Decode a result, or with `of_tick` a tick's signed value. `phase` is None if the definition is unknown."""
+    return decode_for_display(data, of_tick=of_tick, decode_value=partial(_decode_value, phase))
+
+
+def decode_payload(payload: bytes) -> DecodedResult:
+    """Decode an execution's payload, which may be the event or the upstream result that started the execution."""
+    event = decode_event_payload(payload)
+    return (
+        decode_result(payload) if event is None else DecodedResult(payload, "event", _describe_event(event))
+    )
+
+
+def format_scaled(number: int, decimals: int) -> str:
+    """Format a fixed-point number exactly, without trailing zeros: 500140 with 2 decimals is 5,001.4."""
+    whole, fraction = divmod(abs(number), 10**decimals)
+    return f"{'-' if number < 0 else ''}{whole:,}.{fraction:0{decimals}}".rstrip("0").rstrip(".")
+
+
+def _decode_value(phase: PhaseDefinition | None, data: bytes) -> DecodedResult:
+    if phase is not None and len(data) == WORD_BYTES:
+        if keyed_plan_of(phase) is not None:
+            return DecodedResult(data, "Merkle root of the keys' values", f"root 0x{data.hex()}")
+        if decimals := decimals_of(phase):
+            number = INT.decode(data)
+            form = f"number with {decimals} decimals"
+            return DecodedResult(data, form, format_scaled(number, decimals), number)
+    decoded = decode_single_value(data)
+    if decoded.form == "bytes":
+        with suppress(ValueError):
+            return replace(decoded, form=ABI_VALUES, value=format_abi_values(data))
+    return decoded
+
+
+def _describe_event(event: StartingEvent) -> str:
+    if event.is_by_hash:
+        return f"a large event of transaction 0x{event.transaction_hash.hex()}"
+    with suppress(ValueError):
+        return f"upstream result: {decode_result(event.raw_result).text}"
+    arguments = [format_word(topic) for topic in event.topics[1:]]
+    if event.data:
+        arguments.append(_decode_value(None, event.data).text)
+    return f"event of {event.emitter}" + (f": {', '.join(arguments)}" if arguments else "")
