@@ -48,7 +48,8 @@ class Contract:
         self._errors: dict[bytes, tuple[str, tuple[str, ...]]] = {}
         self.constructor: tuple[str, ...] = ()
         """The ABI types of the constructor's arguments."""
-        self.constructor_names: tuple[str, ...] = ()
+        self.constructor_inputs: tuple[dict[str, Any], ...] = ()
+        """The ABI entries of the constructor's arguments, with their names and their structs' members."""
         for entry in abi:
             self._add_abi_entry(entry)
 
@@ -75,7 +76,7 @@ class Contract:
                 self._errors[keccak(signature)[:SELECTOR_BYTES]] = (entry["name"], inputs)
             case "constructor":
                 self.constructor = inputs
-                self.constructor_names = tuple(each.get("name", "") for each in entry.get("inputs", ()))
+                self.constructor_inputs = tuple(entry.get("inputs", ()))
 
     def has_function(self, name: str) -> bool:
         """Return True if the ABI has a function with this name."""

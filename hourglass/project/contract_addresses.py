@@ -9,7 +9,7 @@ import json
 import os
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -91,6 +91,18 @@ def _destination_address(folder: Path, name: str, chain_id: int, is_local: bool)
 def placeholder_address(name: str) -> Address:
     """Return the address that stands for an undeployed contract on a local chain."""
     return Address(keccak(f"hourglass contract {name}".encode())[-ADDRESS_BYTES:])
+
+
+def requested_names(folder: Path, address: Address, chain_id: int | None, names: Iterable[str]) -> set[str]:
+    """Return those of the names for which `contract_address` returns this address, here or for a destination chain."""
+    chain_ids = {LOCAL_CHAIN, int(os.environ.get(CHAIN, LOCAL_CHAIN)), chain_id or LOCAL_CHAIN}
+    recorded = [read_addresses(folder, each) for each in chain_ids]
+    return {
+        name
+        for name in names
+        if address in (placeholder_address(name), placeholder_address(f"{name} on chain {chain_id}"))
+        or any(addresses.get(name) == address for addresses in recorded)
+    }
 
 
 def check_addresses_match_chain(data: bytes, chain_id: int) -> None:

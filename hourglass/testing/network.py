@@ -42,6 +42,7 @@ from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
 from hourglass.testing.consumers import ConsumerCallback, build_mock_consumers, noting_consumer_errors
 from hourglass.testing.contract_answers import ContractSpec, build_mock_contracts
+from hourglass.testing.default_stakes import scale_stakes
 from hourglass.testing.failing_handlers import Listener, waiting
 from hourglass.testing.fakes.bus import Faults, MemoryHub
 from hourglass.testing.fakes.chain.calls import mock_approval
@@ -719,7 +720,8 @@ async def memory_network(
 
     Args:
         workflow: The workflow to register and serve.
-        weights: One stake weight per operator, used in every operator set.
+        weights: One stake weight per operator, used in every operator set. The default is scaled up to meet the
+            phases' `required_stake`.
         aggregators: The number of aggregators.
         others: Replacement workflows by operator index. Use them to simulate faulty operators.
         faults: The probabilities with which the bus drops, duplicates and delays messages.
@@ -760,6 +762,8 @@ async def memory_network(
         used_sets = {
             OperatorSetId(phase.options.avs or settings.avs, phase.operator_set_id) for phase in phases
         }
+        if weights is WEIGHTS:
+            weights = scale_stakes(WEIGHTS, max(phase.required_stake for phase in phases))
     sets = {operator_set: (stakes or {}).get(operator_set.number, weights) for operator_set in used_sets}
     _validate_overrides(
         len(weights),

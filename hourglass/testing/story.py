@@ -11,8 +11,8 @@ The script may also define `prepare`, which is called before the service starts.
 """
 
 import asyncio
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from math import ceil
 from typing import Any
 
@@ -45,6 +45,8 @@ class LocalChain:
     """Prints a message for the user."""
     block_s: int = 0
     """The block time in whole seconds, rounded up. A value of 0 means that each transaction is mined immediately."""
+    feeds: Mapping[str, Address] = field(default_factory=dict)
+    """The addresses of the `feeds` in `hourglass.yaml`, by name. They are deployed after `prepare`."""
 
     @classmethod
     def from_anvil(cls, anvil: Anvil, say: Callable[[str], None]) -> "LocalChain":

@@ -10,6 +10,7 @@ from decimal import Decimal
 from difflib import get_close_matches
 from typing import Any
 
+from hourglass.common.amounts import parse_with_unit
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MAX_CONFIRMATIONS, MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.durations import parse_duration
@@ -101,6 +102,17 @@ def require_int(number: object, where: str, label: str) -> int:
     if isinstance(number, bool) or not isinstance(number, int):
         raise DefinitionError(f"{where}: write its {label} as a whole number, not {number!r}.")
     return number
+
+
+def parse_required_stake(stake: object, where: str) -> int:
+    """Convert a stake such as "100 ether" or an integer to its smallest unit. Raises DefinitionError otherwise."""
+    amount = parse_with_unit(stake) if isinstance(stake, str) else stake
+    if isinstance(amount, bool) or not isinstance(amount, int):
+        raise DefinitionError(
+            f"{where}: write its required stake as a whole number, not {stake!r}, or with a unit, such as "
+            '"100 ether". A number counts wei.'
+        )
+    return amount
 
 
 def require_metadata_bytes(metadata: object, where: str) -> bytes:

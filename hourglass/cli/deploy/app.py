@@ -55,7 +55,9 @@ from hourglass.operations.feeds.consumers import (
 from hourglass.operations.feeds.subscribing import PolicyOptions
 from hourglass.operations.project.changes import changed_contract_message, changed_contracts
 from hourglass.operations.project.contracts import deploy_contracts, deploy_destination_contracts
+from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.references import read_references
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project, require_project
 from hourglass.settings.abi_values import build_calldata
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -302,20 +304,22 @@ async def contracts(
     redeployed.
     """
     folder, source, payer = require_project(), await context.chain(), await context.payer(chain)
+    outlines = Outlines(folder)
     if chain is None:
         deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
         deliveries_address = None if deliveries_contract is None else deliveries_contract.address
-        deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address)
+        deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address, outlines)
     else:
         deliveries_address = parse_address_argument(context.destination_chain(chain).deliveries)
-        deploying = deploy_destination_contracts(folder, source, payer.sender, deliveries_address)
+        deploying = deploy_destination_contracts(folder, source, payer.sender, deliveries_address, outlines)
     deployed = await await_with_progress("Deploying the project's contracts", deploying)
     if chain is None and load_project(folder).destination_contracts:
         print_note(
             "→ Run this command with --chain ID for each chain that needs the `destination_contracts`."
         )
     references = await read_references(source, payer.address, deliveries_address, payer.chain)
-    for name, address in changed_contracts(folder, payer.chain.chain_id, references).items():
+    resolved = await ResolvedProject.read(folder, source, payer.chain, outlines)
+    for name, address in changed_contracts(folder, payer.chain.chain_id, references, resolved).items():
         print_note(f"! {changed_contract_message(name, address)}")
     rows = [
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}

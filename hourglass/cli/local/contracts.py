@@ -14,7 +14,9 @@ from hourglass.operations.project.contracts import (
     deploy_contracts,
     deploy_destination_contracts,
 )
+from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.references import References, read_references
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 
 if TYPE_CHECKING:
@@ -25,21 +27,24 @@ if TYPE_CHECKING:
 POLL_S = 0.05
 
 
-async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[DeployedProjectContract]:
+async def deploy_locally(
+    folder: Path, network: "LocalNetwork", outlines: Outlines | None = None
+) -> list[DeployedProjectContract]:
     """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet.
 
-    If the network has a second chain, the destination contracts are deployed there.
+    If the network has a second chain, the destination contracts and the feeds' policies are deployed there.
     """
     deployment, config = network.deployment, local_chain_config(network.anvil, network.deployment)
+    project, outlines = load_project(folder), outlines or Outlines(folder)
     async with EvmChain.connect(config) as chain:
         sender = ReportingSender.from_config(chain, deployment.admin, config)
-        deployed = await deploy_contracts(folder, chain, sender, deployment.deliveries)
-        if network.second is None or not load_project(folder).destination_contracts:
+        deployed = await deploy_contracts(folder, chain, sender, deployment.deliveries, outlines)
+        if network.second is None or not (project.destination_contracts or project.feeds):
             return deployed
         config = OtherChainConfig(**network.second.settings()).to_chain_config()
         async with open_remote_deliveries(config) as remote:
             sender = ReportingSender.from_config(remote.chain, deployment.admin, config)
-            others = await deploy_destination_contracts(folder, chain, sender, remote.address)
+            others = await deploy_destination_contracts(folder, chain, sender, remote.address, outlines)
     return deployed + [replace(other, name=f"{other.name} on chain {config.chain_id}") for other in others]
 
 
@@ -51,6 +56,14 @@ def local_chain_config(anvil: "Anvil", deployment: "Deployment") -> ChainConfig:
         state_machine=str(deployment.state_machine),
         poll_interval_s=POLL_S,
     )
+
+
+async def resolve_locally(
+    folder: Path, anvil: "Anvil", deployment: "Deployment", outlines: Outlines | None
+) -> ResolvedProject:
+    """Return the project for a local network's source chain. Raises ConfigError or ChainError."""
+    async with EvmChain.connect(local_chain_config(anvil, deployment)) as chain:
+        return await ResolvedProject.read(folder, chain, outlines=outlines)
 
 
 async def read_local_references(anvil: "Anvil", deployment: "Deployment") -> References:

@@ -1,16 +1,16 @@
 """Creates and starts the schedules that a workflow's code declares, on a local network."""
 
-from math import inf
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.operations.feeds.known_feeds import check_known_feeds
+from hourglass.cli.local.feeds import register_with_feeds
+from hourglass.operations.declared.split import Needs, split_funding
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
-from hourglass.operations.registration import register
+from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.review.forecast import Service
 from hourglass.operations.review.funding_review import forecast_on_network
 from hourglass.operations.schedules.account import open_schedule_account
@@ -21,32 +21,32 @@ from hourglass.operations.schedules.creating import (
     parse_sponsored_limits,
 )
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.release import release_of, with_release
+
+if TYPE_CHECKING:
+    from hourglass.cli.local.project import LocalProject
 
 
 async def start_declared_schedules(
-    network: NetworkConfig, workflow: Workflow, ether: str
+    network: NetworkConfig, workflow: Workflow, ether: str, project: "LocalProject | None" = None
 ) -> list[dict[str, Any]]:
     """Register a workflow with the network file's account, and create the schedules that its code declares.
 
-    `ether` is the deposit of each schedule. If the fee vault has balances, it is the account's whole balance instead.
-    Each timed schedule also starts one execution immediately. Raises ConfigError if a feed would reject or misread
-    the workflow's values.
+    `ether` is the deposit of each schedule. If the fee vault has balances, it is the account's whole balance instead,
+    unless the project declares its `funding`. The project's feeds are connected first. Each timed schedule also starts
+    one execution immediately. Raises ConfigError if a feed would reject or misread the workflow's values.
     """
     async with open_silent_payer(network) as payer:
-        definition = workflow.compile()
-        await check_known_feeds(payer, None, definition)
         account = await open_schedule_account(payer)
-        latest = await payer.chain.latest_workflow(payer.address, workflow.name)
-        if latest is not None and with_release(latest.definition, None) == definition:
-            # Schedules need no new version, so keep the release that the latest version may name.
-            definition = with_release(definition, release_of(latest.definition))
-        await register(payer, definition, policy_timeout_s=inf)
+        if project is None:
+            await register_with_feeds(payer, workflow, None)
+        else:
+            await project.register(payer, workflow)
         if (vault := await AtCostVault.current(payer.chain)) is None:
             terms = parse_limits(network, ether, None, None)
             creator = ScheduleCreator(account, account.address, workflow.name, *terms)
         else:
-            await _fund_balance(payer, vault, workflow, ETHER.parse_amount(ether))
+            config = ProjectConfig() if project is None else load_project(project.folder)
+            await _fund_balance(payer, vault, workflow, config, ETHER.parse_amount(ether))
             limits = parse_sponsored_limits(network)
             creator = await ScheduleCreator.for_balance(account, account.address, workflow.name, limits)
         created = (await creator.create(WorkflowStartRules.from_workflow(workflow), again=True)).schedules
@@ -56,8 +56,18 @@ async def start_declared_schedules(
         return [schedule_row(schedule.overview) for schedule in created]
 
 
-async def _fund_balance(payer: Payer, vault: AtCostVault, workflow: Workflow, deposit_wei: int) -> None:
-    """Raise the budget by what the workflow needs. The first workflow also pays the deposit."""
+async def _fund_balance(
+    payer: Payer, vault: AtCostVault, workflow: Workflow, project: ProjectConfig, deposit_wei: int
+) -> None:
+    """Set the project's budget, or else raise the budget by what the workflow needs. The first also pays the deposit.
+
+    The part of `funding` for feeds is not paid, because local aggregators update feeds for free.
+    """
+    needs = Needs(schedules=1, feeds=bool(project.feeds))
+    declared = split_funding(project.funding, needs, payer.chain.chain_id).balance
     budget = (await vault.account(payer.address)).budget
     advised = (await forecast_on_network(vault, [Service.of(workflow)])).advised_budget
-    await payer.send(vault.build_set_budget_call(budget + advised, 0 if budget else deposit_wei))
+    per_day = budget + advised
+    if declared is not None:
+        deposit_wei, per_day = declared.deposit, declared.per_day or per_day
+    await payer.send(vault.build_set_budget_call(per_day, 0 if budget else deposit_wei))

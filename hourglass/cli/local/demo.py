@@ -117,7 +117,7 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
 
     config = load_network(network.network_file)
     workflow = load_workflow(project.specs[0])
-    await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER)
+    await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER, project)
     out.print(parse_markup("  [green]✓[/green] the service is registered, and runs by itself\n"))
     async with EvmChain.connect(config.chain) as chain:
         display = ExecutionDisplay(EventLog(chain), config, workflow)

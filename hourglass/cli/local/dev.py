@@ -28,6 +28,8 @@ from hourglass.settings.usage_errors import invalid_config_error, unknown_name_e
 from hourglass.testing.forked_nodes import preload
 
 if TYPE_CHECKING:
+    from hourglass.operations.project.outlines import Outlines
+    from hourglass.operations.project.settings import ProjectConfig
     from hourglass.testing.deployment import OperatorSetRef
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
     from hourglass.workflow.authoring import Workflow
@@ -160,16 +162,17 @@ def dev(
         bool,
         typer.Option(
             "--fees",
-            help="Charge the default fees of an AVS, and gas at cost. The creator's balance of 10 ether pays for the "
-            "scheduled workflows, within the advised daily budget. See `hourglass fees show`.",
+            help="Charge the default fees of an AVS, and gas at cost. The creator's balance pays for the scheduled "
+            "workflows. It has the project's `funding`, or else 10 ether and the advised daily budget. See "
+            "`hourglass fees show`.",
         ),
     ] = False,
 ) -> None:
     """Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.
 
     Other commands run in this folder connect to the network automatically. In a project created by `hourglass new`, the
-    command first deploys the project's contracts, and starts scheduled workflows immediately. The operators accept
-    your releases without a delay, so you can try `hourglass release publish`.
+    command first deploys the project's contracts and feeds, and starts scheduled workflows immediately. The operators
+    accept your releases without a delay, so you can try `hourglass release publish`.
     """
     require_no_running_network()
     streams_ports = tuple(dict.fromkeys(streams_port or ()))
@@ -184,6 +187,8 @@ def dev(
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
     from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
     from hourglass.operations.project.dev_settings import DevConfig
+    from hourglass.operations.project.outlines import Outlines
+    from hourglass.operations.project.resolved import ResolvedProject
     from hourglass.operations.project.settings import find_project, load_project
     from hourglass.operations.releases.package_index import find_index
 
@@ -201,14 +206,23 @@ def dev(
     secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())
     index = index or find_index(folder)
 
-    def read_declarations() -> "tuple[tuple[OperatorSetRef, ...], list[Permissions]]":
-        return operator_sets_of(served), [load_workflow(spec).permissions for spec in served]
+    def read_declarations() -> "tuple[tuple[OperatorSetRef, ...], list[Permissions], int, Outlines | None]":
+        loaded = [load_workflow(spec) for spec in served]
+        required, outlines = 0, None
+        if folder is not None:
+            resolved = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
+            required = required_stake_of(loaded, resolved.config)
+            outlines = replace(resolved.load_outlines(), reuses_imports=False)
+        return operator_sets_of(served), [each.permissions for each in loaded], required, outlines
 
     has_contracts = folder is not None and bool(load_project(folder).all_contracts)
-    sets, declared = call_in_child(read_declarations) if has_contracts else read_declarations()
+    sets, declared, required, outlines = (
+        call_in_child(read_declarations) if has_contracts else read_declarations()
+    )
+    project = project and replace(project, outlines=outlines)
 
     async def plan(feed_url: str) -> "NetworkPlan":
-        resolved_plan = network_plan(feed_url, served, operators, given, stakes, sets)
+        resolved_plan = network_plan(feed_url, served, operators, given, stakes, sets, required)
         require_known_operator_sets(resolved_plan, ecdsa_sets or (), stakes)
         resolved_plan = with_access(resolved_plan, declared, settings, secrets, mocks)
         for name in sorted(
@@ -256,7 +270,7 @@ async def _run_dev_network(
                 # After the ready line, the user may be saving a file, so read the workflows before it.
                 workflows = {spec: load_workflow(spec) for spec in served}
                 # An event starts nothing before its schedule exists, so create the schedules before the ready line.
-                schedules, descriptions = await _create_schedules(network, workflows)
+                schedules, descriptions = await _create_schedules(network, workflows, project)
                 deposit = None if resolved_plan.fees and schedules else SCHEDULE_DEPOSIT_ETHER
                 changes = ReloadWatcher(network, workflows, schedules, deposit)
                 _print_network_summary(network, workflows, resolved_plan.sandbox is not None)
@@ -278,12 +292,13 @@ def _files(specs: Iterable[str]) -> set[str]:
 
 
 async def _create_schedules(
-    network: "LocalNetwork", workflows: Mapping[str, "Workflow"]
+    network: "LocalNetwork", workflows: Mapping[str, "Workflow"], project: LocalProject | None
 ) -> tuple[dict[str, set[str]], list[str]]:
-    """Create the schedules that the workflow files define.
+    """Create the schedules that the workflow files define, and the feeds that the project declares for them.
 
     Returns the schedules' addresses by workflow, and a sentence for the user about each schedule.
     """
+    from hourglass.cli.common.sending import open_silent_payer
     from hourglass.cli.local.declared_schedules import start_declared_schedules
 
     schedules: dict[str, set[str]] = {}
@@ -292,12 +307,15 @@ async def _create_schedules(
         if workflow.runs_by_itself:
             schedules[spec] = set()
             for schedule in await start_declared_schedules(
-                load_network(network.network_file), workflow, SCHEDULE_DEPOSIT_ETHER
+                load_network(network.network_file), workflow, SCHEDULE_DEPOSIT_ETHER, project
             ):
                 schedules[spec].add(schedule["schedule"])
                 descriptions.append(
                     f"{workflow.name} runs {_describe_timing(schedule['every'])}, by schedule {schedule['schedule']}."
                 )
+        elif project is not None and project.has_feeds_for(workflow):
+            async with open_silent_payer(load_network(network.network_file)) as payer:
+                await project.register(payer, workflow)
     return schedules, descriptions
 
 
@@ -403,17 +421,20 @@ def network_plan(
     environment: Mapping[str, str],
     stakes: "Mapping[OperatorSetRef, Sequence[int]] | None" = None,
     sets: "tuple[OperatorSetRef, ...] | None" = None,
+    required_stake: int = 0,
 ) -> "NetworkPlan":
     """Build a network plan in which the operators have unequal stakes and each reads its own price feed.
 
-    An operator has the same stake in every operator set, unless `stakes` overrides the stakes of that set.
+    An operator has the same stake in every operator set, unless `stakes` overrides the stakes of that set. The
+    default stakes are scaled up to meet `required_stake`.
     """
+    from hourglass.testing.default_stakes import scale_stakes
     from hourglass.testing.handler_access import HandlerAccess
     from hourglass.testing.local_network import NetworkPlan, OperatorPlan
     from hourglass.testing.price_feed import PRICE_HOSTS
 
     sets = operator_sets_of(workflows) if sets is None else sets
-    plans, default_stakes = [], tuple(islice(cycle(WEIGHTS), operators))
+    plans, default_stakes = [], scale_stakes(tuple(islice(cycle(WEIGHTS), operators)), required_stake)
     for number in range(operators):
         name = f"operator-{number + 1}"
         custom_environment = {key: value.replace("{name}", name) for key, value in environment.items()}
@@ -422,6 +443,13 @@ def network_plan(
         access = HandlerAccess(mock_hosts=dict.fromkeys(PRICE_HOSTS, f"{feed_url}/{name}"))
         plans.append(OperatorPlan(name, weights, workflows, handler_environment, access=access))
     return NetworkPlan(tuple(plans), operator_sets=sets)
+
+
+def required_stake_of(workflows: Iterable["Workflow"], project: "ProjectConfig") -> int:
+    """Return the greatest stake that a phase, a policy or a feed requires of an operator set."""
+    stakes = [phase.settings.required_stake for workflow in workflows for phase in workflow.phases]
+    stakes += [policy.min_stake or 0 for policy in project.policies.values()]
+    return max((*stakes, *(feed.min_stake or 0 for feed in project.feeds.values())), default=0)
 
 
 def require_known_operator_sets(

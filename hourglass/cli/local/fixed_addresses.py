@@ -10,12 +10,12 @@ import warnings
 from pathlib import Path
 
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
-from hourglass.cli.local.contracts import read_local_references
+from hourglass.cli.local.contracts import read_local_references, resolve_locally
 from hourglass.errors import ChainError
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
-from hourglass.operations.project.settings import load_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, read_addresses
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error
@@ -47,18 +47,20 @@ def compile_if_changed(folder: Path) -> None:
 async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Deployment) -> dict[str, Address]:
     """Deploy the project's contracts and mocks, and return their addresses by name. Raises ConfigError."""
     recorded, deployed = read_addresses(folder, LOCAL_CHAIN), dict[str, Address]()
-    project = load_project(folder)
+    resolved = await resolve_locally(folder, anvil, deployment, Outlines(folder, reuses_imports=True))
+    project = resolved.config
     references = with_project_references(project, await read_local_references(anvil, deployment), LOCAL_CHAIN)
     # Constructors see the same `msg.sender` as under `hourglass deploy contracts`.
     await anvil.request("anvil_impersonateAccount", str(FACTORY))
     await anvil.fund(FACTORY, 10**21)
-    for name, policy in project.policies.items():
+    for name in project.policies:
         deployed[name] = recorded.get(name) or placeholder_address(name)
-        await _construct(anvil, name, deployed[name], policy_code(policy, references))
-    for name, (contract, *arguments) in project.all_contracts.items():
-        for library in compiled_contract(folder, str(contract)).libraries:
+        await _construct(anvil, name, deployed[name], policy_code(resolved.policy(name), references))
+    for name, spec in project.all_contracts.items():
+        contract, arguments = resolved.contract(name, spec)
+        for library in compiled_contract(folder, contract).libraries:
             await _construct(anvil, f"a library of {name}", compute_create2_address(library, SALT), library)
-        code = creation_code(folder, str(contract), arguments, {**references, **deployed})
+        code = creation_code(folder, contract, arguments, {**references, **deployed})
         deployed[name] = recorded.get(name) or placeholder_address(name)
         await _construct(anvil, name, deployed[name], code)
     await anvil.request("anvil_stopImpersonatingAccount", str(FACTORY))

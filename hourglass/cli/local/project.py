@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -15,7 +15,10 @@ from hourglass.project.workflow_files import describe_import_error, load_file
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:
+    from hourglass.operations.payer import Payer
+    from hourglass.operations.project.outlines import Outlines
     from hourglass.testing.local_network import LocalNetwork
+    from hourglass.workflow.authoring import Workflow
     from hourglass.workflow.identifiers import Address
 
 STORY_FILE = "story.py"
@@ -30,6 +33,10 @@ class LocalProject:
 
     folder: Path
     say: Callable[[str], None]
+    outlines: "Outlines | None" = None
+    """What the project file needs to know of the workflows, if it was read in advance."""
+    feeds: "dict[str, Address]" = field(default_factory=dict)
+    """The declared feeds that `register` has deployed on the source chain, by name."""
 
     @property
     def specs(self) -> tuple[str, ...]:
@@ -44,9 +51,27 @@ class LocalProject:
         """
         from hourglass.cli.local.contracts import deploy_locally
 
-        for contract in await deploy_locally(self.folder, network):
+        for contract in await deploy_locally(self.folder, network, self.outlines):
             self.say(f"[dim]{escape(contract.name)} is at {contract.address}[/dim]")
         await self.run_story_hook("prepare", network)
+
+    def has_feeds_for(self, workflow: "Workflow") -> bool:
+        """Return True if the project declares a feed for the workflow."""
+        from hourglass.operations.project.settings import load_project
+
+        project = load_project(self.folder)
+        return any(project.policies[feed.policy].workflow == workflow.name for feed in project.feeds.values())
+
+    async def register(self, payer: "Payer", workflow: "Workflow") -> None:
+        """Register a workflow, and deploy and connect its declared feeds. Raises ConfigError or ChainError."""
+        from hourglass.cli.local.feeds import register_with_feeds
+
+        for feed in await register_with_feeds(payer, workflow, self.folder):
+            assert feed.address is not None
+            place = "" if feed.destination_id is None else f" on chain {feed.chain_id}"
+            self.say(f"[dim]{escape(feed.name)}{place} is at {feed.address}[/dim]")
+            if feed.destination_id is None:
+                self.feeds[feed.name] = feed.address
 
     async def run_story_script(self, network: "LocalNetwork") -> None:
         """Run `play` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
@@ -61,10 +86,12 @@ class LocalProject:
 
     async def watch_contracts(self, network: "LocalNetwork") -> None:
         """Watch the project's files until cancelled, and report contracts that differ from their deployment."""
-        from hourglass.cli.local.contracts import read_local_references
+        from hourglass.cli.local.contracts import read_local_references, resolve_locally
         from hourglass.operations.project.changes import changed_contracts
+        from hourglass.operations.project.settings import load_project
 
         references = await read_local_references(network.anvil, network.deployment)
+        first = await resolve_locally(self.folder, network.anvil, network.deployment, self.outlines)
         sources, last_modified, reported = (
             self._modification_times("*.sol"),
             self._modification_times(),
@@ -79,8 +106,11 @@ class LocalProject:
                 self.say(f"{escape(path)} has changed: run `forge build`, and restart `hourglass dev`.")
             sources = self._modification_times("*.sol")
             with suppress(HourglassError, OSError, ValueError):  # a file may be only partly written
-                changed = changed_contracts(self.folder, network.anvil.chain_id, references)
-                for name in changed.keys() - reported:
+                now = replace(first, config=load_project(self.folder))
+                changed = {*changed_contracts(self.folder, network.anvil.chain_id, references, now)}
+                before, feeds = first.config.feeds, now.config.feeds
+                changed |= {name for name in (*before, *feeds) if before.get(name) != feeds.get(name)}
+                for name in changed - reported:
                     reported.add(name)
                     self.say(f"{escape(name)} has changed since it was deployed: restart `hourglass dev`.")
 
@@ -95,7 +125,7 @@ class LocalProject:
     def contracts(self, network: "LocalNetwork") -> "dict[Address, str]":
         """Return the names of the project's deployed contracts, by address."""
         known = read_addresses(self.folder, network.anvil.chain_id)
-        return {address: name for name, address in known.items()}
+        return {address: name for name, address in (known | self.feeds).items()}
 
     async def run_story_hook(self, hook_name: str, network: "LocalNetwork") -> None:
         """Run a function of `story.py`, if the script defines it. Raises ConfigError if the function fails."""
@@ -105,7 +135,7 @@ class LocalProject:
         if not path.is_file() or (hook := getattr(load_file(path), hook_name, None)) is None:
             return
         try:
-            await hook(LocalChain.from_anvil(network.anvil, self.say))
+            await hook(replace(LocalChain.from_anvil(network.anvil, self.say), feeds=self.feeds))
         except HourglassError:
             raise
         except Exception as error:

@@ -4,25 +4,22 @@ import asyncio
 import warnings
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
-from math import inf
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.local.declared_schedules import start_declared_schedules
-from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan
+from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan, required_stake_of
 from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_known_addresses
 from hourglass.cli.local.handler_access import with_access, with_sandbox
 from hourglass.cli.local.project import LocalProject
 from hourglass.client.execution import Execution
 from hourglass.operations.connection import Connection
-from hourglass.operations.feeds.known_feeds import check_known_feeds
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.settings import load_project
-from hourglass.operations.registration import register
 from hourglass.operations.starting import start
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.sources import Sources
@@ -41,6 +38,7 @@ class ProjectNetwork:
 
     Attributes:
         chain: Sends transactions to the project's contracts and reads them. Its first account is the creator.
+            `chain.feeds` has the addresses of the declared feeds.
         http: Mocks every host that the workflows declare, as in `memory_network`. Assign it at any time.
         nodes: The processes and their logs: `nodes.logs()`.
     """
@@ -90,7 +88,8 @@ async def start_project_network(
     """Run a project on anvil, with real agents and an aggregator, for the duration of an `async with` block.
 
     Changed contracts are compiled first. They are deployed at the addresses that `contract_address` returns, and then
-    `prepare` in `story.py` runs. Handlers run in other processes, so `monkeypatch` does not affect them.
+    `prepare` in `story.py` runs. The declared `feeds` are deployed and connected. Handlers run in other processes, so
+    `monkeypatch` does not affect them.
 
     Args:
         folder: The folder that contains `hourglass.yaml`.
@@ -122,9 +121,10 @@ async def start_project_network(
         url = await stack.enter_async_context(serve_mock(lambda: http if running is None else running.http))
         mocks = {host: url for workflow in workflows for host in workflow.hosts}
         declared = [workflow.permissions for workflow in workflows]
-        plan = with_access(
-            network_plan(url, project.specs, operators, {}), declared, settings.dev, secrets or {}, mocks
+        plan = network_plan(
+            url, project.specs, operators, {}, required_stake=required_stake_of(workflows, settings)
         )
+        plan = with_access(plan, declared, settings.dev, secrets or {}, mocks)
         if settings.dev.sandbox:
             plan = await with_sandbox(plan, folder, warnings.warn)
         nodes = await stack.enter_async_context(start_local(plan, prepare=prepare))
@@ -133,14 +133,13 @@ async def start_project_network(
         sender = ReportingSender.for_network(chain, config, nodes.deployment.admin, TerminalProgress())
         for workflow in workflows:
             if schedules and workflow.runs_by_itself:
-                await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER)
+                await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER, project)
             else:
-                payer, definition = Payer(config, chain, sender), workflow.compile()
-                await check_known_feeds(payer, None, definition)
-                await register(payer, definition, policy_timeout_s=inf)
+                await project.register(Payer(config, chain, sender), workflow)
         sources = Sources(
             config.aggregators, "", {str(address): name for address, name in config.names.items()}
         )
         connection = Connection(chain, sender, POLL_INTERVAL_S, sources=sources)
-        running = ProjectNetwork(LocalChain.from_anvil(nodes.anvil, print), http, nodes, connection)
+        local = replace(LocalChain.from_anvil(nodes.anvil, print), feeds=project.feeds)
+        running = ProjectNetwork(local, http, nodes, connection)
         yield running

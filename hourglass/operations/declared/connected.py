@@ -32,6 +32,7 @@ from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.settings import ProjectConfig, find_project, load_project
 from hourglass.operations.project.stated_decimals import LiteralDecimals
 from hourglass.operations.running_executions import versions_newest_first
+from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -62,7 +63,11 @@ async def find_feeds(
     for name, config in configs.items():
         with naming_settings(f"feeds.{name}"):
             index = choose_phase(config, integers, definition)
-            for chain_id in dict.fromkeys(config.chains or (*known, *unlisted)):
+            chain_ids = config.chains or (*known, *unlisted)
+            if source_id == LOCAL_CHAIN and {*known, LOCAL_CHAIN + 1}.isdisjoint(chain_ids):
+                # The local chains stand in for the real ones.
+                chain_ids = tuple(each for each in known if (index, each) not in taken)
+            for chain_id in dict.fromkeys(chain_ids):
                 destination_id = None if chain_id == source_id else chain_id
                 feed = DeclaredFeed(
                     name,

@@ -142,6 +142,7 @@ async def _design_stream_feed(
         keyed_plan_of(phase),
     )
     description = config.description or version.definition.name
+    table_age = None if config.max_table_age is None else f"{config.max_table_age}s"
     price_id = bytes.fromhex(config.price_id[2:]) if config.price_id else bytes(WORD_BYTES)
     terms = [
         *bound_terms(bounds),
@@ -169,7 +170,7 @@ async def _design_stream_feed(
     if min_stake is not None:
         terms.append(Term("min_stake", "minStake", min_stake, format_stake(min_stake)))
     if is_new or config.max_table_age is not None:
-        age_s = choose_table_age(config.max_table_age, phase, state)
+        age_s = choose_table_age(table_age, phase, state)
         terms.append(Term("max_table_age", "maxTableAge", age_s, exact_duration(age_s)))
 
     async def deploy(site: Site, registered: RegisteredWorkflow, policy: Address) -> Address:
@@ -180,7 +181,7 @@ async def _design_stream_feed(
             bounds=bounds,
             connects=False,
             min_stake=min_stake,
-            max_table_age=config.max_table_age,
+            max_table_age=table_age,
             keeps_earlier=False,  # The plan has found any existing feed, and shown the new one's limits.
         )
         if keyed is not None:

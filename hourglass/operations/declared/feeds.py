@@ -41,13 +41,12 @@ from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.policies.finding import project_policies
 from hourglass.operations.policies.meanings import has_meaning
 from hourglass.operations.project.policies import require_separate_owner
+from hourglass.operations.project.policy_terms import require_no_relaxation
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
-from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
-from hourglass.workflow.phase_arguments import parse_threshold
 from hourglass.workflow.series import decode_continuous_metadata
 
 
@@ -101,9 +100,9 @@ class PolicyPlanner:
             (owner,) = await target.chain.view(load_contract("Guard"), guard, "owner")
         return PolicyTerms(
             owner=owner,
-            delay_s=whole_seconds(config.delay),
-            operator_sets=[OperatorSetId(self.version.avs, number) for number in config.operator_sets],
-            threshold=parse_threshold(config.threshold, "threshold"),
+            delay_s=config.delay,
+            operator_sets=[OperatorSetId(self.version.avs, number) for number in config.operator_sets or ()],
+            threshold=config.min_threshold,
             min_stake=config.min_stake,
             # The creator sends this deployment on the policy's chain, so it controls its address there.
             proposer=target.address,
@@ -114,13 +113,17 @@ class PolicyPlanner:
 
     async def _plan_policy(self) -> None:
         terms, target, source_id = await self._terms(), self.site.target, self.site.source.chain.chain_id
+        definition = self.version.definition
+        latest = await self.site.source.chain.latest_workflow(self.version.creator, definition.name)
+        require_no_relaxation(self.project.policies[self.name], definition, latest)
         rules = choose_rules(terms, self.version)
         check_rules(rules, self.version)
         await require_guard(target, self.site.destination_id)
         if terms.min_stake is None and not rules.min_stake and source_id != LOCAL_CHAIN:
             raise invalid_config_error(
                 "A phase has no `required_stake`, so operators with little stake could certify its results. Set it "
-                "on every phase. To accept any stake, give the policy `min_stake: 0`."
+                'for every phase, as in `Workflow(…, required_stake="100 ether")`. To accept any stake, give the '
+                "policy `min_stake: 0`."
             )
         await require_separate_owner(
             target.chain, {"source_chain_id": source_id, "owner": terms.owner, "creator": target.address}
@@ -152,8 +155,13 @@ class PolicyPlanner:
 
     async def _check_policy(self, policy: TrustPolicy, feeds: Sequence[DeclaredFeed]) -> None:
         terms, state = await self._terms(), await policy.state()
-        if terms.min_stake is None:
-            terms = replace(terms, min_stake=state.rules.min_stake)
+        # An omitted term is the deployed policy's own. It constrains the workflow, and does not follow it.
+        terms = replace(
+            terms,
+            operator_sets=terms.operator_sets or state.rules.operator_sets,
+            threshold=terms.threshold or state.rules.min_threshold,
+            min_stake=state.rules.min_stake if terms.min_stake is None else terms.min_stake,
+        )
         wanted, actual = describe_rules(choose_rules(terms, self.version)), describe_rules(state.rules)
         if differences := [
             f"`{name}` is {value} here and {actual[name]} there"

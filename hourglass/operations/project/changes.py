@@ -6,9 +6,10 @@ from pathlib import Path
 from hourglass.chain.client import EvmChain
 from hourglass.errors import ConfigError
 from hourglass.operations.project.contracts import creation_code, unchanged_addresses
+from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.references import References, read_references
-from hourglass.operations.project.settings import load_project
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_CHAIN,
@@ -21,28 +22,34 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address
 
 
-def changed_contracts(folder: Path, chain_id: int, references: References) -> dict[str, Address]:
+def changed_contracts(
+    folder: Path, chain_id: int, references: References, resolved: ResolvedProject | None = None
+) -> dict[str, Address]:
     """Return the contracts whose bytecode or constructor arguments have changed since deployment, by name.
 
-    Contracts that cannot be compared, for example because they were never compiled here, are skipped.
+    Contracts that cannot be compared, for example because they were never compiled here, are skipped. `resolved` has
+    what the network adds to the project, without which a policy is compared with the workflow's present terms.
     """
     if not (folder / PROJECT).is_file():
         return {}
     deployed = read_addresses(folder, chain_id)
-    project, changed = load_project(folder), {}
+    resolved = resolved or ResolvedProject.offline(folder)
+    project, changed = resolved.config, {}
     # Mock contracts (`stand_ins`) exist only on a local chain. Other chains use the real contracts.
     contracts = project.all_contracts if chain_id == LOCAL_CHAIN else project.contracts
     if references.get("source_chain_id", chain_id) != chain_id:
         contracts = project.destination_contracts
     references = with_project_references(project, references, chain_id)
     for name in (*project.policies, *contracts):
+        if name not in deployed:
+            continue
         with suppress(ConfigError):
             if name in project.policies:
-                contract, code = "TrustPolicy", policy_code(project.policies[name], references)
+                contract, code = "TrustPolicy", policy_code(resolved.policy(name), references)
             else:
-                contract, *arguments = contracts[name]
-                code = creation_code(folder, str(contract), arguments, {**references, **deployed})
-            if name in deployed and deployed[name] not in unchanged_addresses(name, str(contract), code):
+                contract, arguments = resolved.contract(name, contracts[name])
+                code = creation_code(folder, contract, arguments, {**references, **deployed})
+            if deployed[name] not in unchanged_addresses(name, contract, code):
                 changed[name] = deployed[name]
     return changed
 
@@ -63,7 +70,13 @@ async def review_contracts(
     findings = []
     phases = {consumer.account: index for index, consumer in definition.consumers.items()}
     for folder, contracts in resolved_contract_addresses(chain.chain_id).items():
-        changed = changed_contracts(folder, chain.chain_id, await read_references(chain, creator, deliveries))
+        changed = {}
+        if (folder / PROJECT).is_file():
+            resolved = await ResolvedProject.read(
+                folder, chain, outlines=Outlines(folder, reuses_imports=True)
+            )
+            references = await read_references(chain, creator, deliveries)
+            changed = changed_contracts(folder, chain.chain_id, references, resolved)
         for name, address in contracts.items():
             if name in changed:
                 rule, text = "changed_contract", changed_contract_message(name, address)

@@ -19,9 +19,14 @@ from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.feed_settings import HASHED_TEXT
+from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
+from hourglass.operations.project.policy_settings import PolicyConfig
+from hourglass.operations.project.policy_terms import require_no_relaxation
 from hourglass.operations.project.references import References, read_references
-from hourglass.operations.project.settings import load_project
+from hourglass.operations.project.resolved import ResolvedProject, naming_entry
+from hourglass.operations.project.settings import ContractSpec, load_project
 from hourglass.operations.project.stated_decimals import read_stated_decimals
 from hourglass.operations.safe_mode import is_simulated
 from hourglass.project.contract_addresses import (
@@ -34,9 +39,10 @@ from hourglass.project.contract_addresses import (
 from hourglass.settings.abi_values import parse_value
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, parse_type
+from hourglass.workflow.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import Address
 
-HASHED_TEXT = re.compile(r"keccak\((.*)\)")
+SELECTOR = re.compile(r"selector\((.*)\)")
 RELAYED_FEEDS = ("GuardedStreamFeed", "KeyedFeed")
 OCTAL = re.compile(r"[+-]?0[0-9_]+")
 
@@ -52,7 +58,11 @@ class DeployedProjectContract:
 
 
 async def deploy_contracts(
-    folder: Path, chain: EvmChain, sender: ReportingSender, deliveries: Address | None
+    folder: Path,
+    chain: EvmChain,
+    sender: ReportingSender,
+    deliveries: Address | None,
+    outlines: Outlines | None = None,
 ) -> list[DeployedProjectContract]:
     """Deploy the project's contracts that have no address on this chain. On a local chain, also redeploy changed ones.
 
@@ -67,11 +77,16 @@ async def deploy_contracts(
             f"{folder / ADDRESSES}."
         )
     references = await read_references(chain, sender.account.address, deliveries)
-    return await _Deployer(folder, chain, sender, references).deploy(project.all_contracts, known)
+    resolved = await ResolvedProject.read(folder, chain, outlines=outlines)
+    return await _Deployer(resolved, chain, chain, sender, references).deploy(project.all_contracts, known)
 
 
 async def deploy_destination_contracts(
-    folder: Path, source: EvmChain, sender: ReportingSender, deliveries: Address
+    folder: Path,
+    source: EvmChain,
+    sender: ReportingSender,
+    deliveries: Address,
+    outlines: Outlines | None = None,
 ) -> list[DeployedProjectContract]:
     """Deploy the project's `destination_contracts` on the sender's chain, as `deploy_contracts` does.
 
@@ -81,25 +96,32 @@ async def deploy_destination_contracts(
     assert isinstance(chain, EvmChain)
     known = {} if source.chain_id == LOCAL_CHAIN else read_addresses(folder, chain.chain_id)
     references = await read_references(source, sender.account.address, deliveries, chain)
-    contracts = load_project(folder).destination_contracts
-    return await _Deployer(folder, chain, sender, references).deploy(contracts, known)
+    resolved = await ResolvedProject.read(folder, source, chain, outlines)
+    deployer = _Deployer(resolved, source, chain, sender, references)
+    return await deployer.deploy(resolved.config.destination_contracts, known)
 
 
 @dataclass(frozen=True, slots=True)
 class _Deployer:
     """Deploys contracts of a project on one chain."""
 
-    folder: Path
+    project: ResolvedProject
+    source: EvmChain
     chain: EvmChain
     sender: ReportingSender
     references: References
 
     async def deploy(
-        self, contracts: Mapping[str, tuple[Any, ...]], known: dict[str, Address]
+        self, contracts: Mapping[str, ContractSpec], known: dict[str, Address]
     ) -> list[DeployedProjectContract]:
         """Deploy the policies and contracts that are not in `known`, and save each new address."""
-        folder, chain, sender, deployed = self.folder, self.chain, self.sender, []
-        project = load_project(folder)
+        folder, chain, sender, deployed = self.project.folder, self.chain, self.sender, []
+        project = self.project.config
+        # Resolve every entry first, so that a mistake in the last one costs no gas.
+        policies = {name: await self._resolve_policy(name) for name in project.policies if name not in known}
+        entries = {
+            name: self.project.contract(name, spec) for name, spec in contracts.items() if name not in known
+        }
         references = with_project_references(project, self.references, chain.chain_id)
         recorded = {}
         with suppress(DefinitionError):  # a local chain's invalid entries are overwritten
@@ -108,26 +130,24 @@ class _Deployer:
             gas_used = 0
             if name not in known:
                 if name in project.policies:
-                    contract, code = "TrustPolicy", policy_code(project.policies[name], references)
+                    contract, code = "TrustPolicy", policy_code(policies[name], references)
                     await require_separate_owner(chain, references)
                 else:
-                    contract, *arguments = contracts[name]
+                    contract, arguments = entries[name]
                     await self._check_subscription(arguments, known)
-                    code = creation_code(folder, str(contract), arguments, {**references, **known})
-                    compiled = compiled_contract(folder, str(contract))
+                    code = creation_code(folder, contract, arguments, {**references, **known})
+                    compiled = compiled_contract(folder, contract)
                     warn_if_unguarded(sender.progress, chain.chain_id, name, compiled.contract)
                     for library in compiled.libraries:
                         gas_used += await deploy_if_missing(chain, sender, library)
                 kept = recorded.get(name)
-                if (
-                    kept
-                    and kept in unchanged_addresses(name, str(contract), code)
-                    and await chain.has_code(kept)
-                ):
+                if kept and kept in unchanged_addresses(name, contract, code) and await chain.has_code(kept):
                     known[name] = kept
                 else:
                     gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
                     known[name] = compute_create2_address(code, create2_salt(name))
+                    if kept and await chain.has_code(kept):
+                        sender.progress.note(f"! {name} has changed, so {known[name]} replaces {kept}.")
                     if contract in RELAYED_FEEDS:
                         await self._warn_about_earlier_feeds(name, known[name])
                 if not is_simulated():
@@ -138,6 +158,14 @@ class _Deployer:
                 f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}."
             )
         return deployed
+
+    async def _resolve_policy(self, name: str) -> PolicyConfig:
+        policy, stated = self.project.policy(name), self.project.config.policies[name]
+        if stated.follows_workflow and name not in self.project.deployed:
+            latest = await self.source.latest_workflow(self.sender.account.address, policy.workflow)
+            with naming_entry(f"policies.{name}"):
+                require_no_relaxation(stated, self.project.outlines.find(stated.workflow).definition, latest)
+        return policy
 
     async def _warn_about_earlier_feeds(self, name: str, feed: Address) -> None:
         """A replaced pull feed is neither a consumer nor in `addresses.json`, so no later command can find it."""
@@ -221,6 +249,8 @@ def _convert_argument(kind: AbiType, given: Any, addresses: References, folder: 
         return str(value) if isinstance(value, Address) else value
     if kind.name == "bytes32" and (hashed := HASHED_TEXT.fullmatch(given)):
         return keccak(hashed[1].encode())
+    if kind.name in ("bytes", "bytes4") and (function := SELECTOR.fullmatch(given)):
+        return parse_function_signature(function[1]).selector
     if kind.name == "bool" and given.lower() in SafeLoader.bool_values:
         return SafeLoader.bool_values[given.lower()]
     if kind.name.startswith(("uint", "int")):

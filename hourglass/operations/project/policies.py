@@ -14,9 +14,7 @@ from hourglass.operations.project.references import References
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, OperatorSetId
-from hourglass.workflow.phase_arguments import parse_threshold
 
 LOCAL_DELAY_S = 1
 """The shortest delay. With none, the policy would be pinned."""
@@ -54,6 +52,8 @@ def policy_code(config: PolicyConfig, references: References) -> bytes:
     The policy starts without a real definition. A release's digest covers `addresses.json`, so no release can exist
     before the policy's address is known.
     """
+    assert config.operator_sets is not None, "`ResolvedProject.policy` supplies the omitted terms"
+    assert config.min_threshold is not None
     guard, owner, creator, avs = (references.get(name) for name in ("guard", "owner", "creator", "avs"))
     if not isinstance(guard, Address):
         raise invalid_config_error(
@@ -71,14 +71,16 @@ def policy_code(config: PolicyConfig, references: References) -> bytes:
     if config.min_stake is None and not is_local:
         raise invalid_config_error(
             f"The policy of {config.workflow!r} has no `min_stake`, so operators with little stake could certify its "
-            f"results. Set it in {PROJECT}, for example to half of the operator set's stake, and give every phase at "
-            "least that `required_stake`. To accept any stake, write `min_stake: 0`."
+            "results. Give the workflow a stake, such as half of the operator set's: `Workflow(…, required_stake=\"100 "
+            f'ether")`. If the policy in {PROJECT} lists `operator_sets`, also set its `min_stake` to that amount. To '
+            "accept any stake, write `min_stake: 0`."
         )
-    delay_s = LOCAL_DELAY_S if is_local else whole_seconds(config.delay)
+    delay_s = LOCAL_DELAY_S if is_local else config.delay
     sets = tuple(OperatorSetId(avs, number) for number in config.operator_sets)
-    threshold = parse_threshold(config.threshold, "threshold")
     times = delay_s, default_overlap_s(delay_s)
-    rules = PolicyRules(avs, sets, threshold, config.min_stake or 0, *times, config.allow_trigger_sources)
+    rules = PolicyRules(
+        avs, sets, config.min_threshold, config.min_stake or 0, *times, config.allow_trigger_sources
+    )
     # Nobody starts executions from the zero address. Listing it takes the choice of starters from the creator.
     starters = [creator if is_local else ZERO_ADDRESS] if config.list_starters else []
     accounts = PolicyAccounts(guard, owner, creator, starters)

@@ -2,53 +2,56 @@
 
 from pydantic import Field, field_validator
 
-from hourglass.errors import DefinitionError
+from hourglass.settings.quantities import DurationWithUnit, Share, Stake
 from hourglass.settings.types import StrictModel
-from hourglass.workflow.durations import whole_seconds
-from hourglass.workflow.phase_arguments import parse_threshold
 
 MAX_DELAY_S = 365 * 86_400
-FULL_STAKE_BPS = 10_000
+DEFAULT_THRESHOLD_BPS = 6_667
+"""The threshold of a policy that lists its operator sets, and states none."""
 
 
 class PolicyConfig(StrictModel):
     """The rules of a trust policy. They cannot be changed after deployment."""
 
-    workflow: str
-    """The name of the workflow."""
-    operator_sets: tuple[int, ...] = Field(min_length=1)
-    """The numbers of the AVS's operator sets that may execute phases."""
-    threshold: str = "66.67%"
-    """The lowest threshold of any phase."""
-    min_stake: int | None = Field(default=None, ge=0, lt=2**256)
-    """The lowest `required_stake` of any phase. On a real network, 0 explicitly accepts any stake. `deploy contracts`
-    requires the setting there, and `release publish` defaults to the workflow's lowest.
+    workflow: str = ""
+    """The name of the workflow. Default: the project's only workflow, but the policy of a feed must state the name.
+    Without `operator_sets`, it may also be a file that `workflows` does not list, such as markets.py.
     """
-    delay: str = "2d"
+    operator_sets: tuple[int, ...] | None = Field(default=None, min_length=1)
+    """The numbers of the AVS's operator sets that may execute phases. Without this setting, the policy follows the
+    workflow: it takes the sets, and each omitted term below, from the code with which it is first deployed.
+    """
+    threshold: Share | None = None
+    """The lowest threshold of any phase. Default: the workflow's lowest, or 66.67% with `operator_sets`."""
+    min_stake: Stake | None = None
+    """The lowest `required_stake` of any phase, such as 100 ether. Default: the workflow's lowest. On a real network,
+    only an explicit 0 accepts any stake, and `deploy contracts` requires the setting beside `operator_sets`.
+    """
+    delay: DurationWithUnit = Field(default="2d", validate_default=True)  # type: ignore[assignment]
     """The time from a version's proposal to its admission, in which the guardian can veto it. With `deploy
     contracts`, it also applies to the first version, and on a local network it is one second.
     """
-    list_starters: bool = False
+    list_starters: bool | None = None
     """Accept only the schedules and accounts that the policy's owner lists. A consumer that accepts any payload, such
     as that of an event, needs this. On a local network, the creator and its schedules are listed automatically.
+    Default: false, unless `deploy contracts` deploys a policy that follows a workflow with `on_event` or `after`.
     """
     allow_trigger_sources: bool = False
     """Admit phases that the creator's trigger sources fire, with their data."""
 
-    @field_validator("threshold")
-    @classmethod
-    def _check_threshold(cls, text: str) -> str:
-        try:
-            is_valid = 1 <= parse_threshold(text, "threshold") <= FULL_STAKE_BPS
-        except DefinitionError:
-            is_valid = False
-        if not is_valid:
-            raise ValueError("expected 0.01% to 100%")
-        return text
+    @property
+    def follows_workflow(self) -> bool:
+        """True if the omitted terms come from the workflow."""
+        return self.operator_sets is None
+
+    @property
+    def min_threshold(self) -> int | None:
+        """The threshold in basis points, or None if it comes from the workflow."""
+        return self.threshold or (None if self.follows_workflow else DEFAULT_THRESHOLD_BPS)
 
     @field_validator("delay")
     @classmethod
-    def _check_delay(cls, text: str) -> str:
-        if not 1 <= whole_seconds(text) <= MAX_DELAY_S:
+    def _check_delay(cls, seconds: int) -> int:
+        if not 1 <= seconds <= MAX_DELAY_S:
             raise ValueError("expected 1s to 365d")
-        return text
+        return seconds

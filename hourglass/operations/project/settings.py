@@ -7,7 +7,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Annotated, Any
 
-from pydantic import Field, model_validator
+from pydantic import BeforeValidator, Field, model_validator
 
 from hourglass.operations.project.dev_settings import DevConfig
 from hourglass.operations.project.feed_settings import FeedConfig
@@ -22,7 +22,26 @@ from hourglass.settings.loading import check_settings, explain_misread_numbers, 
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
 
-ContractSpec = Annotated[tuple[Any, ...], Field(min_length=1)]
+CONTRACT_KEY = "contract"
+"""The key that names the Solidity contract. It is a keyword of Solidity, so no parameter has this name."""
+
+
+def _check_contract_spec(spec: object) -> object:
+    if (isinstance(spec, list | tuple) and spec) or (
+        isinstance(spec, dict) and spec.get(CONTRACT_KEY) and isinstance(spec[CONTRACT_KEY], str)
+    ):
+        return spec
+    raise ValueError(
+        "expected the Solidity contract and its arguments, such as {contract: Till, owner: $owner}"
+    )
+
+
+ContractSpec = Annotated[tuple[Any, ...] | dict[str, Any], BeforeValidator(_check_contract_spec)]
+
+
+def contract_name(spec: ContractSpec) -> str:
+    """Return the Solidity contract of an entry, whether its arguments are named or listed."""
+    return str(spec[CONTRACT_KEY] if isinstance(spec, dict) else spec[0])
 
 
 class ProjectConfig(StrictModel):
@@ -42,17 +61,19 @@ class ProjectConfig(StrictModel):
     owner.
     """
     feeds: dict[str, FeedConfig] = Field(default={})
-    """The feeds that `hourglass release publish` deploys and connects to every release, by name."""
+    """The feeds that `hourglass release publish` and local networks deploy and connect to every version, by name."""
     funding: FundingConfig = Field(default_factory=FundingConfig)
     """The deposits that `hourglass release publish` pays once, and their limits."""
     contracts: dict[str, ContractSpec] = Field(default={})
-    """The project's contracts in deployment order. Each key is the name that workflow code uses, and each value lists
-    the Solidity contract and its constructor arguments. In arguments, $NAME is the address of an earlier contract,
+    """The project's contracts in deployment order. Each key is the name that workflow code uses, and each value has
+    the Solidity `contract` and its constructor's arguments by name, without those that follow from the project. A list
+    of the contract and all its arguments works too. In arguments, $NAME is the address of an earlier contract,
     and $creator is the account that deploys and registers. $deliveries, $guard, $state_machine, $avs, $verifier,
     $ecdsa_verifier and $source_chain_id come from the network. $owner is the chain's entry in `owners`, and
     $no_payload and $any_payload are the payload hashes with which a consumer accepts an empty payload or any.
     $POLICY.min_stake is a policy's `min_stake`, or 1 if it has none.
     For a bytes32, keccak(TEXT) is the hash of a text, such as a workflow's name.
+    For bytes, selector(pause()) is the selector of a function.
     For an integer, decimals(FILE:PHASE) is the `decimals` of a phase, as in decimals(workflow.py:price).
     """
     destination_contracts: dict[str, ContractSpec] = Field(default={})
@@ -75,10 +96,15 @@ class ProjectConfig(StrictModel):
         for name, feed in self.feeds.items():
             if feed.policy not in self.policies:
                 raise ValueError(f"the feed {name} names the policy {feed.policy!r}: add it to `policies`")
+            if not self.policies[feed.policy].workflow:
+                # A rollback must find the feed's workflow without running code that may be broken.
+                raise ValueError(
+                    f"the policy of the feed {name} needs the name of its workflow: add `workflow`"
+                )
         return self
 
     @property
-    def all_contracts(self) -> dict[str, tuple[Any, ...]]:
+    def all_contracts(self) -> dict[str, ContractSpec]:
         """All contracts to deploy on a local network, mocks first."""
         return self.stand_ins | self.contracts
 

@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.operations.project.artifacts import compiled_contract
-from hourglass.operations.project.settings import load_project, resolve_spec
+from hourglass.operations.project.named_arguments import find_stated, setting_name
+from hourglass.operations.project.settings import contract_name, load_project, resolve_spec
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, read_addresses, unrecorded_lookups
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
@@ -57,10 +58,11 @@ def read_literal_decimals(folder: Path, chain_id: int, *, is_source: bool) -> di
     for name, address in read_addresses(folder, chain_id).items():
         if name not in contracts:
             continue
-        contract, *arguments = contracts[name]
+        spec = contracts[name]
         with suppress(ConfigError):
-            parameters = compiled_contract(folder, str(contract)).contract.constructor_names
-            for parameter, argument in zip(parameters, arguments, strict=False):
-                if parameter.strip("_") == "decimals" and str(argument).isdecimal():
-                    found[address] = LiteralDecimals(name, int(argument))
+            parameters = compiled_contract(folder, contract_name(spec)).contract.constructor_inputs
+            if not isinstance(spec, dict):
+                spec = dict(zip(map(setting_name, parameters), spec[1:], strict=False))
+            if (argument := str(find_stated(parameters, spec, "decimals"))).isdecimal():
+                found[address] = LiteralDecimals(name, int(argument))
     return found

@@ -2,12 +2,11 @@
 
 from hourglass import Context, Workflow, stake_weighted_median
 
-service = Workflow("service-name", hosts=[])  # list the hosts that handlers reach through ctx.http
+# List the hosts that handlers reach through ctx.http.
+service = Workflow("service-name", operator_set=1, threshold="66.67%", hosts=[])
 
 
-@service.coordination(
-    operator_set=1, threshold="66.67%", timeout="2m", reduce=stake_weighted_median, tolerance="1%"
-)
+@service.coordination(timeout="2m", reduce=stake_weighted_median, tolerance="1%")
 async def agree(ctx: Context) -> int:
     """Return this operator's observation. The result is the stake-weighted median.
 

@@ -21,7 +21,7 @@ LOOK_BACK_S = 3_600  # how much history operators read before the transfer to th
 IGNORED_SOURCES = 2  # most people are funded by one or two accounts, so the two largest sources are ignored
 MAX_OTHER_PERCENT = 20  # funds from all other sources may be at most this share of the transfer
 
-desk = Workflow("service-name")
+desk = Workflow("service-name", operator_set=1, threshold="66.67%")
 
 
 async def locate_event(ctx: Context, sender: str) -> tuple[int, int]:
@@ -43,14 +43,7 @@ async def locate_event(ctx: Context, sender: str) -> tuple[int, int]:
 
 
 # The retries outlast an outage of half an hour.
-@desk.coordination(
-    operator_set=1,
-    threshold="66.67%",
-    timeout="5m",
-    attempts=8,
-    reduce=stake_weighted_median,
-    tolerance="exact",
-)
+@desk.coordination(timeout="5m", attempts=8, reduce=stake_weighted_median, tolerance="exact")
 async def investigate(ctx: Context) -> int:
     """Return 1 if too much came from accounts other than the sender's largest sources, and otherwise 0.
 
@@ -78,8 +71,6 @@ is_thief = result_above(investigate, 0)
     after=[investigate],
     when=is_thief,
     skip_if_unmet=True,
-    operator_set=1,
-    threshold="66.67%",
     timeout="5m",
     attempts=8,
     deliver_to=FREEZER,
@@ -94,9 +85,7 @@ async def freeze(ctx: Context) -> bytes:
     after=[investigate, freeze],
     when=all_of(is_thief, delivered(freeze)),
     skip_if_unmet=True,
-    operator_set=1,
-    threshold="66.67%",
-    timeout=120,
+    timeout="2m",
 )
 async def check(ctx: Context) -> bool:
     """Confirm that the account is frozen after the delivery."""

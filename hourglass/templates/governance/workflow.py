@@ -10,15 +10,13 @@ PERIOD = "votingPeriodOf(uint256)(uint256)"  # a proposal's voting period, in se
 QUORUM = 20  # the minimum votes in favour; on a real network, use a substantial share of all votes
 MIN_VOTING_PERIOD_S = 4  # the minimum voting period in seconds; on a real network, use a day (86_400)
 
-governance = Workflow("service-name")
+governance = Workflow("service-name", operator_set=1, threshold="66.67%")
 
 
 @governance.conditional(
     when=lambda ctx: at_time(ctx.event.args(PROPOSED)[1]),  # each proposal has its own voting period
     look_every="5s",
-    operator_set=1,
-    threshold="66.67%",
-    timeout=24 * 3_600,
+    timeout="1d",
     attempts=7,  # covers six days of voting; each attempt uses the latest operator table
 )
 async def vote(ctx: Context) -> int:
@@ -27,7 +25,7 @@ async def vote(ctx: Context) -> int:
 
 
 # The retries outlast an outage of over an hour. One long attempt would read state that endpoints have pruned.
-@governance.immediate(after=[vote], operator_set=1, threshold="66.67%", timeout="5m", attempts=16)
+@governance.immediate(after=[vote], timeout="5m", attempts=16)
 async def passed(ctx: Context) -> bool:
     """Return True if the proposal has a majority, a quorum and a long enough voting period."""
     in_favour = await ctx.chain.call(GOVERNOR, VOTES, ctx.result(vote), True)
@@ -40,8 +38,6 @@ async def passed(ctx: Context) -> bool:
     after=[passed, vote],
     when=passed,
     skip_if_unmet=True,
-    operator_set=1,
-    threshold="66.67%",
     timeout="5m",
     attempts=16,
     deliver_to=Consumer(GOVERNOR, gas_limit=2_000_000),  # must cover the proposal's call
@@ -55,9 +51,7 @@ async def execute(ctx: Context) -> int:
     after=[passed, execute],
     when=all_of(passed, delivered(execute)),
     skip_if_unmet=True,
-    operator_set=1,
-    threshold="66.67%",
-    timeout=120,
+    timeout="2m",
 )
 async def check(ctx: Context) -> bool:
     """Confirm that the governor emitted `Executed` for the proposal."""

@@ -9,12 +9,10 @@ from workflow import SOURCES, my_price
 
 MARKETS = ["BTC/USD", "ETH/USD", "SOL/USD"]  # also listed in web/config.ts
 
-markets = Workflow("service-name-markets", hosts=SOURCES)
+markets = Workflow("service-name-markets", operator_set=1, threshold="66.67%", hosts=SOURCES)
 
 
 @markets.continuous(
-    operator_set=1,
-    threshold="66.67%",
     decimals=8,
     tolerance="1%",  # a tick has only the prices that two thirds of the stake observed this closely
     interval="1s",

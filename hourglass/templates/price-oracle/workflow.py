@@ -4,13 +4,13 @@ import asyncio
 from decimal import Decimal
 from statistics import median
 
-from hourglass import Context, Workflow, contract_address, moved_by
+from hourglass import Context, Workflow, moved_by
 
-FEED = contract_address("Feed")  # a Chainlink-compatible price feed
 # Replace these hosts, which `hourglass dev` mocks, with independent price APIs.
 SOURCES = ["a.prices.example", "b.prices.example", "c.prices.example"]
 
-oracle = Workflow("service-name", hosts=SOURCES)  # handlers can reach no other host
+# Handlers can reach no other host. hourglass.yaml declares the stream's Chainlink-compatible feed.
+oracle = Workflow("service-name", operator_set=1, threshold="66.67%", hosts=SOURCES)
 
 
 async def fetch_price(ctx: Context, host: str, pair: str, wait_s: float) -> Decimal:
@@ -34,15 +34,12 @@ async def my_price(ctx: Context, pair: str = "ETH-USD", wait_s: float = 2) -> De
 
 
 @oracle.continuous(
-    operator_set=1,
-    threshold="66.67%",
     decimals=8,  # the feed takes its decimals from here, and rejects values with others
     tolerance="1%",  # an operator signs only a price this near its own
     interval="6s",
     keep="latest",
     timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
     sign_definition=True,  # lets the feed ask its trust policy about each value
-    deliver_to=FEED,
     deliver_when=moved_by("0.5%", or_older_than="1h"),  # only these updates cost gas
 )
 async def price(ctx: Context) -> Decimal:

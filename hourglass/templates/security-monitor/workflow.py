@@ -6,14 +6,12 @@ VAULT = contract_address("Vault")
 GUARD = contract_address("Guard")  # its only permission is to pause the vault
 TOLERATED = 10**16  # the shortfall in wei that raises no alarm, to allow for rounding errors
 
-guard = Workflow("service-name")
+guard = Workflow("service-name", operator_set=1, threshold="66.67%")
 
 
 # Operators check each Ethereum block twice, once it is three blocks deep. Each execution costs gas, so it
 # runs for three settlement periods, the most that a late operator table allows: see README.md.
-@guard.continuous(
-    operator_set=1, threshold="66.67%", interval="6s", timeout="102h", until=True, tolerance="exact", depth=3
-)
+@guard.continuous(interval="6s", timeout="102h", until=True, tolerance="exact", depth=3)
 async def is_short(ctx: Context) -> bool:
     """Return True if the vault is running and holds less than it owes. True ends the stream."""
     if await ctx.chain.call(VAULT, "paused()(bool)"):
@@ -23,9 +21,7 @@ async def is_short(ctx: Context) -> bool:
 
 
 # An operator that has just restarted may sign only the next attempt, so attempts are short and many.
-@guard.conditional(
-    operator_set=1, threshold="66.67%", when=found(is_short), deliver_to=GUARD, timeout="3m", attempts=16
-)
+@guard.conditional(when=found(is_short), deliver_to=GUARD, timeout="3m", attempts=16)
 async def pause(ctx: Context) -> bool:
     """Return True, which makes the Guard contract pause the vault.
 

@@ -10,7 +10,7 @@ BETTER_PERCENT = 20  # move only if another vault's yield is higher by more than
 MIN_PERIOD_S, MAX_PERIOD_S = 86_400, 4 * 86_400
 SCALE = 10**18
 
-keeper = Workflow("service-name")
+keeper = Workflow("service-name", operator_set=1, threshold="66.67%")
 
 
 def choose_vault(current: int, before: list[int], after: list[int]) -> int:
@@ -24,9 +24,7 @@ def choose_vault(current: int, before: list[int], after: list[int]) -> int:
     return best if is_better else current
 
 
-@keeper.continuous(
-    operator_set=1, threshold="66.67%", interval="1h", timeout="102h", until=True, tolerance="exact", depth=3
-)
+@keeper.continuous(interval="1h", timeout="102h", until=True, tolerance="exact", depth=3)
 async def due(ctx: Context) -> bool:
     """Return True if another vault earns more, or if the checkpoint is too old. True ends the stream."""
     time, before = await ctx.chain.call(TREASURY, CHECKPOINT)
@@ -38,8 +36,6 @@ async def due(ctx: Context) -> bool:
 
 
 @keeper.conditional(
-    operator_set=1,
-    threshold="66.67%",
     when=found(due),
     deliver_to=Consumer(TREASURY, gas_limit=3_000_000),  # some vaults use a lot of gas
 )
@@ -50,9 +46,7 @@ async def move(ctx: Context) -> list[int]:
     return [choose_vault(await ctx.chain.call(TREASURY, "main()(uint256)"), before, prices), *prices]
 
 
-@keeper.conditional(
-    operator_set=1, threshold="66.67%", after=[move], when=all_of(found(due), delivered(move)), timeout="6h"
-)
+@keeper.conditional(after=[move], when=all_of(found(due), delivered(move)), timeout="6h")
 async def confirm(ctx: Context) -> bool:
     """End the execution once the treasury has accepted the move.
 

@@ -12,7 +12,7 @@ async def test_a_market_without_sources_does_not_hold_up_the_others() -> None:
     def source(request: httpx.Request) -> httpx.Response:
         return httpx.Response(503 if "SOL" in request.url.path else 200, json={"price": 5})
 
-    async with memory_network(markets, [1] * 3, http=source) as network:
+    async with memory_network(markets, http=source) as network:
         values = await network.streamed(await network.execute(), prices)
     assert {market: prices.to_decimal(value) for market, value in values.items()} == {
         "BTC/USD": 5,

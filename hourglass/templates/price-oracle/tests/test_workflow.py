@@ -19,7 +19,7 @@ def sources(*first: object) -> MockHttp:
 
 @pytest.mark.parametrize("first_price", [PRICE, 0, 1, 10**30, "NaN"])
 async def test_one_faulty_source_does_not_move_the_price(first_price: object) -> None:
-    async with memory_network(oracle, [1] * 5, http=sources(first_price)) as network:
+    async with memory_network(oracle, http=sources(first_price)) as network:
         execution = await network.execute()
         assert price.to_decimal(await network.streamed(execution, price)) == PRICE
 

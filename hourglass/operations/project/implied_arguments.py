@@ -1,0 +1,180 @@
+"""Supplies the constructor arguments that follow from a project's workflows, policies and network."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
+from hourglass.common.keccak import keccak
+from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
+from hourglass.operations.feeds.subscribing import DELIVERY_TIME_S
+from hourglass.operations.project.named_arguments import (
+    BOUNDS,
+    LIMITS,
+    SOURCE,
+    SUBSCRIPTION,
+    Parameter,
+    find_stated,
+    struct_name,
+)
+from hourglass.operations.project.outlines import Outline, Outlines
+from hourglass.operations.project.policy_settings import PolicyConfig
+from hourglass.workflow.decimals import decimals_of
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.series import alarm_plan_of, keyed_plan_of
+
+SetKey = tuple[Address | None, int]
+"""An operator set's AVS, or None for the state machine's, and its number."""
+
+
+@dataclass(frozen=True)
+class ImpliedArguments:
+    """The omitted arguments of one contract. The methods raise ValueError if the project leaves a value open."""
+
+    name: str
+    parameters: Sequence[Parameter]
+    given: Mapping[str, Any]
+    policies: Mapping[str, PolicyConfig]
+    """The policies as the file states them."""
+    resolve_policy: Callable[[str], PolicyConfig]
+    outlines: Outlines
+    uses_ecdsa: Mapping[SetKey, bool]
+    is_local: bool
+
+    @property
+    def reads_stream(self) -> bool:
+        """True if the contract verifies a stream's values itself."""
+        return SOURCE in map(struct_name, self.parameters)
+
+    def value_of(self, struct: str, name: str, kind: str) -> object:
+        """Return the value of an omitted parameter, or None if it does not follow from the project."""
+        if struct in (SUBSCRIPTION, SOURCE):
+            return self._source_value(name)
+        is_consumer = self.reads_stream or SUBSCRIPTION in map(struct_name, self.parameters)
+        match struct, name, kind:
+            case ("", "deliveries" | "creator", "address") | ("", "workflow_name", "string"):
+                return self._source_value(name)
+            case "", "policy", "address" if is_consumer:
+                return self._source_value(name)
+            case "", "decimals", "uint8" if is_consumer:
+                return decimals_of(self._phase)
+            case "", "interval", "uint32" if self.reads_stream:
+                return (plan := keyed_plan_of(self._phase)) and plan.interval_s
+            case _, "min_stake", _ if struct == LIMITS:
+                # A feed rejects a minimum of zero.
+                return max(self._phase.required_stake, self._policy.min_stake or 0, 1)
+            case _, "max_table_age", _ if struct == LIMITS:
+                return MAX_TABLE_AGE_S  # with the greatest age, the AVS's own limit decides
+            case _, "max_age", _ if struct == BOUNDS:
+                return DEFAULT_MAX_AGE_S if self.reads_stream else 0
+            case _, "allow_non_positive", _ if struct == BOUNDS:
+                return False
+        return None
+
+    def _source_value(self, name: str) -> object:
+        values: dict[str, Callable[[], object]] = {
+            "deliveries": lambda: "$deliveries",
+            "creator": lambda: "$creator",
+            "home_chain": lambda: "$source_chain_id",
+            "state_machine": lambda: "$state_machine",
+            "policy": lambda: f"${self._policy_name}",
+            "workflow_name": lambda: self._outline.definition.name,
+            "workflow_name_hash": lambda: keccak(self._outline.definition.name.encode()),
+            "phase_index": lambda: self.phase_index,
+            "payload_hash": self._payload_hash,
+            "max_result_age": lambda: self._phase.timeout_s + DELIVERY_TIME_S,
+            "operator_set": lambda: [str(self.operator_set[0] or "$avs"), self.operator_set[1]],
+            "verifier": lambda: "$ecdsa_verifier" if self._is_ecdsa() else "$verifier",
+            "is_ecdsa": self._is_ecdsa,
+            "threshold": lambda: max(self._phase.consensus_threshold, self._policy.min_threshold or 0),
+            "table_overlap": lambda: MAX_TABLE_AGE_S,
+        }
+        return values[name]() if name in values else None
+
+    @cached_property
+    def _policy_name(self) -> str:
+        if (stated := find_stated(self.parameters, self.given, "policy")) is not None:
+            if (name := str(stated).removeprefix("$")) not in self.policies:
+                raise ValueError(
+                    f"`policy` is {stated}, from which no other argument follows: name an entry of `policies`, such "
+                    "as $Policy, or state every argument"
+                )
+            return name
+        names = list(self.policies)
+        if len(names) > 1:
+            names = [
+                name
+                for name in names
+                if self.name in self.outlines.find(self.policies[name].workflow).deliveries
+            ]
+        if len(names) != 1:
+            choice = " or ".join(f"${name}" for name in self.policies)
+            raise ValueError(
+                f"`policy` is missing: {f'write {choice}' if choice else 'add one to `policies`'}"
+            )
+        return names[0]
+
+    @property
+    def _policy(self) -> PolicyConfig:
+        return self.resolve_policy(self._policy_name)
+
+    @cached_property
+    def _outline(self) -> Outline:
+        if {SUBSCRIPTION, SOURCE}.isdisjoint(map(struct_name, self.parameters)):
+            users = [outline for outline in self.outlines.of_project() if self.name in outline.deliveries]
+            return users[0] if len(users) == 1 else self.outlines.find("")
+        return self.outlines.find(self.policies[self._policy_name].workflow)
+
+    @cached_property
+    def phase_index(self) -> int:
+        """The number of the phase whose values the contract accepts."""
+        phases = self._outline.definition.phases
+        names = [phase.name for phase in phases]
+        if (stated := find_stated(self.parameters, self.given, "phase_index")) is not None:
+            if stated not in (choices := [*names, *map(str, range(len(names)))]):
+                raise ValueError(f"`phase_index` is {stated}: write one of {', '.join(names)}")
+            return choices.index(stated) % len(names)
+        if not (fitting := self._outline.deliveries.get(self.name)):
+            streams = (n for n, phase in enumerate(phases) if phase.is_stream and not alarm_plan_of(phase))
+            fitting = tuple(streams if self.reads_stream else range(len(phases)))
+            # Nothing is delivered to the contract yet, and a local network deploys it anew on each start.
+            fitting = fitting[-1:] if self.is_local else fitting
+        if len(fitting) != 1:
+            raise ValueError(
+                f"no single phase of {self._outline.definition.name!r} delivers to it: give one phase "
+                f'`deliver_to=contract_address("{self.name}")`, or set `phase_index` to one of {", ".join(names)}'
+            )
+        return fitting[0]
+
+    @property
+    def _phase(self) -> PhaseDefinition:
+        return self._outline.definition.phases[self.phase_index]
+
+    @property
+    def operator_set(self) -> SetKey:
+        """The operator set of the contract's phase."""
+        return self._phase.options.avs or None, self._phase.operator_set_id
+
+    def _is_ecdsa(self) -> bool:
+        if self.operator_set not in self.uses_ecdsa:
+            raise ValueError(
+                f"operator set {self.operator_set[1]} has no stake table yet, so its verifier is unknown: wait for "
+                "the table, or state `source.verifier` and `source.is_ecdsa`"
+            )
+        return self.uses_ecdsa[self.operator_set]
+
+    def _payload_hash(self) -> object:
+        if (payloads := self._outline.payloads) is None:
+            if self.reads_stream or not self._policy.list_starters:
+                raise ValueError(
+                    "events or results start the workflow, so its payload varies: state `payload_hash`"
+                    + ("" if self.reads_stream else f", or give {self._policy_name} `list_starters: true`")
+                )
+            return "$any_payload"
+        if len(payloads) > 1:
+            raise ValueError(
+                "the workflow's schedules have different payloads: set `payload_hash` to keccak(TEXT) or $any_payload"
+            )
+        return keccak(next(iter(payloads), b""))

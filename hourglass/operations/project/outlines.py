@@ -1,0 +1,98 @@
+"""Reads the facts about a project's workflows that `hourglass.yaml` may omit."""
+
+import re
+from collections.abc import Mapping
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from hourglass.operations.project.settings import ProjectConfig, load_project, resolve_spec
+from hourglass.project.contract_addresses import (
+    LOCAL_CHAIN,
+    PROJECT,
+    requested_names,
+    unrecorded_lookups,
+)
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
+
+WORKFLOW_FILE = re.compile(r"[^:]+\.py(:\w+)?")
+
+
+@dataclass(frozen=True, slots=True)
+class Outline:
+    """A workflow without its code."""
+
+    definition: WorkflowDefinition
+    payloads: frozenset[bytes] | None
+    """The payloads of its schedules, or None if an event or another workflow's result is the payload."""
+    deliveries: Mapping[str, tuple[int, ...]]
+    """The phases that deliver to each of the project's contracts, by the contract's name."""
+
+    @classmethod
+    def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
+        """Return the outline of a loaded workflow. Raises DefinitionError."""
+        definition, deliveries = workflow.compile(), dict[str, tuple[int, ...]]()
+        contracts = {*project.all_contracts, *project.destination_contracts}
+        for index, phase in enumerate(definition.phases):
+            consumers = filter(None, (phase.consumer, *phase.remote_consumers))
+            for name in {
+                name
+                for each in consumers
+                for name in requested_names(folder, each.account, each.chain_id, contracts)
+            }:
+                deliveries[name] = (*deliveries.get(name, ()), index)
+        is_open = workflow.awaited or workflow.awaited_results
+        payloads = None if is_open else frozenset(schedule.payload for schedule in workflow.schedules)
+        return cls(definition, payloads, deliveries)
+
+
+@dataclass(slots=True)
+class Outlines:
+    """The outlines of a project's workflows. A file is executed only once its outline is needed."""
+
+    folder: Path
+    reuses_imports: bool = False
+    """Use the modules that this process has imported, because a second execution would repeat their side effects."""
+    _loaded: dict[str, Outline | None] = field(default_factory=dict)
+
+    def of_project(self) -> list[Outline]:
+        """Return the outlines of the `workflows` that have phases. Raises ConfigError or DefinitionError."""
+        found = filter(None, map(self._load, load_project(self.folder).specs(self.folder)))
+        return list({outline.definition.name: outline for outline in found}.values())
+
+    def find(self, workflow: str) -> Outline:
+        """Return the outline for a name, for a file, or for "", which means the project's only workflow.
+
+        Raises ConfigError or DefinitionError.
+        """
+        if WORKFLOW_FILE.fullmatch(workflow) and (
+            outline := self._load(resolve_spec(self.folder.resolve(), workflow))
+        ):
+            return outline
+        outlines = self.of_project()
+        fitting = [outline for outline in outlines if workflow in ("", outline.definition.name)]
+        if len(fitting) == 1:
+            return fitting[0]
+        names = ", ".join(outline.definition.name for outline in outlines) or "none"
+        problem = f"There is no workflow {workflow!r}" if workflow else "No workflow is named"
+        raise invalid_config_error(
+            f"{problem}, and `workflows` in {PROJECT} has these: {names}. Set the policy's `workflow` to one of "
+            "them, or to a file such as markets.py."
+        )
+
+    def _load(self, spec: str) -> Outline | None:
+        if spec not in self._loaded:
+            # The workflow names contracts that may have no address yet. Only the local chain has placeholders.
+            imports = nullcontext() if self.reuses_imports else fresh_imports(self.folder, LOCAL_CHAIN)
+            with imports, unrecorded_lookups():
+                workflow = load_workflow(spec)
+            self._loaded[spec] = (
+                None
+                if workflow.has_only_tasks
+                else Outline.of(workflow, self.folder, load_project(self.folder))
+            )
+        return self._loaded[spec]

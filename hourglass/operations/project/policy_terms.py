@@ -1,0 +1,85 @@
+"""Completes a policy that omits its terms, without ever making it laxer than the service has been."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from hourglass.common.amounts import ETHER_DECIMALS, format_units
+from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules
+from hourglass.operations.project.outlines import Outline
+from hourglass.operations.project.policy_settings import PolicyConfig
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+
+
+@dataclass(frozen=True, slots=True)
+class DeployedTerms:
+    """The terms with which a policy was deployed."""
+
+    rules: PolicyRules
+    lists_starters: bool
+
+
+def complete_policy(config: PolicyConfig, outline: Outline, deployed: DeployedTerms | None) -> PolicyConfig:
+    """Return the policy with every term. Raises ConfigError if a term cannot follow from the workflow.
+
+    The workflow decides only for the first deployment. Afterwards the policy constrains the workflow, so its own terms
+    count, and an edit of the code neither moves the policy nor relaxes its copy on another chain.
+    """
+    definition = outline.definition
+    lists_starters = outline.payloads is None or (deployed is not None and deployed.lists_starters)
+    if config.list_starters is not None:
+        lists_starters = config.list_starters
+    config = config.model_copy(update={"workflow": definition.name, "list_starters": lists_starters})
+    if deployed is not None:
+        rules = deployed.rules
+        sets = tuple(each.number for each in rules.operator_sets)
+        return _with_quorum(config, sets, rules.min_threshold, rules.min_stake)
+    sets, threshold, stake = _quorum_of(definition)
+    if not (config.threshold or threshold):
+        raise invalid_config_error(
+            f'A phase of {definition.name!r} has the threshold "none", which no policy admits: give it a share.'
+        )
+    return _with_quorum(config, sets, threshold, stake or None)
+
+
+def require_no_relaxation(
+    config: PolicyConfig, definition: WorkflowDefinition, latest: RegisteredWorkflow | None
+) -> None:
+    """Raise ConfigError if a new policy would take a term from code that is laxer than the registered version."""
+    if not config.follows_workflow or latest is None:
+        return
+    if terms := list(_find_relaxed(config, definition, latest.definition)):
+        raise invalid_config_error(
+            f"The new policy would take its terms from the code, which is laxer than version {latest.version} of "
+            f"{definition.name!r}: {'; '.join(terms)}. Undo that change, or state the terms on the policy."
+        )
+
+
+def _find_relaxed(config: PolicyConfig, new: WorkflowDefinition, old: WorkflowDefinition) -> Iterator[str]:
+    (sets, threshold, stake), (old_sets, old_threshold, old_stake) = _quorum_of(new), _quorum_of(old)
+    if not set(sets) <= set(old_sets):
+        yield f"`operator_sets` would be {list(sets)} instead of {list(old_sets)}"
+    if config.threshold is None and threshold < old_threshold:
+        yield f"`threshold` would be {threshold / 100:g}% instead of {old_threshold / 100:g}%"
+    if config.min_stake is None and stake < old_stake:
+        now, before = (format_units(each, ETHER_DECIMALS) for each in (stake, old_stake))
+        yield f"`min_stake` would be {now} ether instead of {before} ether"
+
+
+def _quorum_of(definition: WorkflowDefinition) -> tuple[tuple[int, ...], int, int]:
+    """Return the operator sets, the lowest threshold and the lowest required stake of the phases."""
+    phases = definition.phases
+    return (
+        tuple(dict.fromkeys(phase.operator_set_id for phase in phases)),
+        min(phase.consensus_threshold for phase in phases),
+        min(phase.required_stake for phase in phases),
+    )
+
+
+def _with_quorum(
+    config: PolicyConfig, sets: tuple[int, ...], threshold: int, stake: int | None
+) -> PolicyConfig:
+    implied = {"operator_sets": sets, "threshold": threshold, "min_stake": stake}
+    return config.model_copy(
+        update={key: value for key, value in implied.items() if getattr(config, key) is None}
+    )

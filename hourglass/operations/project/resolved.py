@@ -1,0 +1,160 @@
+"""Resolves the policies and contracts of `hourglass.yaml` into complete terms and ordered arguments."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from hourglass.chain.client import EvmChain
+from hourglass.errors import ConfigError, DefinitionError
+from hourglass.extensions.delivery.contracts.trust_policy import policy_at
+from hourglass.operations.feeds.verifiers import find_verifier
+from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.implied_arguments import ImpliedArguments, SetKey
+from hourglass.operations.project.named_arguments import order_arguments
+from hourglass.operations.project.outlines import Outlines
+from hourglass.operations.project.policy_settings import PolicyConfig
+from hourglass.operations.project.policy_terms import DeployedTerms, complete_policy
+from hourglass.operations.project.settings import (
+    CONTRACT_KEY,
+    ContractSpec,
+    ProjectConfig,
+    contract_name,
+    load_project,
+)
+from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, read_addresses
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import ZERO_ADDRESS
+
+
+@dataclass(frozen=True, slots=True)
+class ResolvedProject:
+    """A project file, with what its workflows and one network add to it."""
+
+    folder: Path
+    config: ProjectConfig
+    outlines: Outlines
+    is_local: bool = False
+    deployed: Mapping[str, DeployedTerms] = field(default_factory=dict)
+    """The terms of the deployed policies that follow a workflow, by name."""
+    uses_ecdsa: Mapping[SetKey, bool] = field(default_factory=dict)
+
+    @classmethod
+    def offline(cls, folder: Path, outlines: Outlines | None = None) -> "ResolvedProject":
+        """Return the project as on a network where nothing is deployed. Raises ConfigError."""
+        return cls(folder, load_project(folder), outlines or Outlines(folder))
+
+    @classmethod
+    async def read(
+        cls, folder: Path, source: EvmChain, target: EvmChain | None = None, outlines: Outlines | None = None
+    ) -> "ResolvedProject":
+        """Return the project for the source chain, or for `target`. Raises ConfigError or ChainError."""
+        project = replace(cls.offline(folder, outlines), is_local=source.chain_id == LOCAL_CHAIN)
+        deployed: dict[str, DeployedTerms] = {}
+        for chain in (source,) if target is None or target is source else (source, target):
+            deployed |= await project._read_policies(chain)
+        return replace(project, deployed=deployed, uses_ecdsa=await project._read_key_types(source))
+
+    def policy(self, name: str) -> PolicyConfig:
+        """Return a policy with all its terms. Raises ConfigError."""
+        config = self.config.policies[name]
+        if config.follows_workflow:
+            with naming_entry(f"policies.{name}"):
+                return complete_policy(config, self.outlines.find(config.workflow), self.deployed.get(name))
+        if config.workflow:
+            return config
+        with naming_entry(f"policies.{name}"):
+            return config.model_copy(update={"workflow": self.outlines.find("").definition.name})
+
+    def contract(self, name: str, spec: ContractSpec) -> tuple[str, list[Any]]:
+        """Return an entry's Solidity contract, and its arguments in the constructor's order. Raises ConfigError."""
+        if not isinstance(spec, dict):
+            return contract_name(spec), self._with_stakes(list(spec[1:]))
+        with naming_entry(name):
+            implied = self._implied(name, spec)
+            given = _with_phase_number(implied)
+            return contract_name(spec), self._with_stakes(
+                order_arguments(implied.parameters, given, implied.value_of)
+            )
+
+    def load_outlines(self) -> Outlines:
+        """Load the outlines that the file's omissions need. Errors are left to `policy` and `contract`."""
+        for name in self.config.policies:
+            with suppress(ConfigError):
+                self.policy(name)
+        for name, spec in (*self.config.all_contracts.items(), *self.config.destination_contracts.items()):
+            with suppress(ConfigError):
+                self.contract(name, spec)
+        return self.outlines
+
+    def _implied(self, name: str, spec: Mapping[str, Any]) -> ImpliedArguments:
+        return ImpliedArguments(
+            name,
+            compiled_contract(self.folder, spec[CONTRACT_KEY]).contract.constructor_inputs,
+            {key: value for key, value in spec.items() if key != CONTRACT_KEY},
+            self.config.policies,
+            self.policy,
+            self.outlines,
+            self.uses_ecdsa,
+            self.is_local,
+        )
+
+    def _with_stakes(self, argument: Any) -> Any:
+        """Replace each `$POLICY.min_stake` whose value the file does not state."""
+        if isinstance(argument, list):
+            return list(map(self._with_stakes, argument))
+        for name, config in self.config.policies.items():
+            if config.follows_workflow and argument == f"${name}.min_stake":
+                return self.policy(name).min_stake or 1
+        return argument
+
+    async def _read_policies(self, chain: EvmChain) -> dict[str, DeployedTerms]:
+        names, found = [name for name, each in self.config.policies.items() if each.follows_workflow], {}
+        listed = read_addresses(self.folder, chain.chain_id) if names else {}
+        for name in names:
+            if name in listed and (policy := await policy_at(chain, listed[name])):
+                # An owner may have begun the list later. A policy that was deployed with one lists the zero address.
+                lists_starters = await policy.read_one("listsStarters") and (
+                    self.is_local or await policy.read_one("isStarter", str(ZERO_ADDRESS))
+                )
+                found[name] = DeployedTerms((await policy.state()).rules, bool(lists_starters))
+        return found
+
+    async def _read_key_types(self, source: EvmChain) -> dict[SetKey, bool]:
+        found = {}
+        for name, spec in (*self.config.all_contracts.items(), *self.config.destination_contracts.items()):
+            # `contract` reports the problem if the entry is needed.
+            with suppress(ConfigError, DefinitionError, ValueError):
+                if isinstance(spec, dict) and (implied := self._implied(name, spec)).reads_stream:
+                    avs, number = implied.operator_set
+                    (own,) = await source.view(source.machine, source.state_machine, "avs")
+                    _, found[avs, number] = await find_verifier(source, avs or own, number)
+        return found
+
+
+def _with_phase_number(implied: ImpliedArguments) -> dict[str, Any]:
+    """Return the stated arguments, with a phase's name replaced by its number."""
+    given = dict(implied.given)
+    for key, members in given.items():
+        for member in {"phase_index", "phaseIndex"}.intersection(
+            members if isinstance(members, dict) else ()
+        ):
+            if not str(members[member]).isdecimal():
+                given[key] = members | {member: implied.phase_index}
+    return given
+
+
+@contextmanager
+def naming_entry(entry: str) -> Iterator[None]:
+    """Raise the block's errors as a ConfigError that names an entry of the project file."""
+    try:
+        yield
+    except ConfigError as error:
+        error.detail = f"`{entry}` in {PROJECT}: {error.detail}"
+        raise
+    except DefinitionError as error:
+        raise invalid_config_error(f"`{entry}` in {PROJECT}: {error.detail}") from error
+    except ValueError as error:
+        end = "" if str(error).endswith("?") else "."
+        raise invalid_config_error(f"`{entry}` in {PROJECT}: {error}{end}") from error
