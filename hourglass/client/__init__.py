@@ -16,6 +16,7 @@ from hourglass.client.execution import Execution
 from hourglass.client.releases import Rollout
 from hourglass.client.results import Result
 from hourglass.client.service import DeployedSchedule
+from hourglass.operations.closing.outcome import Closing, Money
 from hourglass.operations.feeds.site import DeployedContract
 from hourglass.operations.registration import Registration
 from hourglass.operations.safe.files import SafeBatch
@@ -24,9 +25,11 @@ from hourglass.project.name_clashes import explain_name_clashes
 
 __all__ = [
     "Client",
+    "Closing",
     "DeployedContract",
     "DeployedSchedule",
     "Execution",
+    "Money",
     "Registration",
     "Result",
     "Rollout",

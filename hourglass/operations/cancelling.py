@@ -1,6 +1,6 @@
 """Cancels an execution that an account started, itself or through a contract that it owns."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from hourglass.chain.calls import Call, CancelExecution, Receipt
 from hourglass.chain.client import EvmChain
@@ -12,6 +12,7 @@ from hourglass.operations.insured_executions import build_insured_cancel_call
 from hourglass.operations.payer import Payer
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.reasons import Reason
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowCancelled
 from hourglass.workflow.identifiers import Address, ExecutionId
 
@@ -35,18 +36,22 @@ async def cancel(chain: EvmChain, sender: TransactionSender, execution_id: Execu
 
 
 async def find_running(
-    payer: Payer, creator: Address, name: str, initiators: Collection[Address], *, only_streams: bool = False
+    payer: Payer,
+    creator: Address,
+    name: str,
+    initiators: Collection[Address],
+    selects: Callable[[WorkflowDefinition], bool] | None = None,
 ) -> list[ExecutionId]:
     """Return the running executions of a workflow that these accounts started. Raises ChainError.
 
-    An execution that is past all of its deadlines may be missing.
+    `selects` limits the versions. An execution that is past all of its deadlines may be missing.
     """
     chain = payer.chain
     latest = await chain.latest_workflow(creator, name)
     versions = [
         version
         for version in ([] if latest is None else await recent_versions(chain, latest))
-        if not only_streams or any(phase.is_stream for phase in version.definition.phases)
+        if selects is None or selects(version.definition)
     ]
     if not versions:
         return []

@@ -77,6 +77,11 @@ class Context:
         return load_paying_account(self.network, self._key, self._password_file)
 
     @property
+    def has_account(self) -> bool:
+        """True if --safe, --key or the network file provides an account."""
+        return self._safe is not None or self._key is not None or self.network.key is not None
+
+    @property
     def progress(self) -> "CommandProgress":
         """The callbacks that print the progress of the command's operations."""
         from hourglass.cli.common.sending import CommandProgress

@@ -32,8 +32,14 @@ from hourglass.cli.fees.vaults import (
 from hourglass.extensions.fees.earlier.stream_bills import StreamBill
 from hourglass.operations.pay.bills import ExecutionBill
 from hourglass.operations.pay.claims import refund_stream
-from hourglass.operations.pay.credit import find_balance_in_use, find_reachable_vaults, withdraw_credit
+from hourglass.operations.pay.credit import (
+    find_balance_in_use,
+    find_reachable_vaults,
+    read_credits,
+    withdraw_credit,
+)
 from hourglass.operations.pay.schedule_refunds import collect_schedule_refund, find_schedule_refunds
+from hourglass.operations.schedules.leftovers import release_refunds, withdraw_refund
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -121,6 +127,9 @@ async def withdraw(
     account has an active schedule, that balance stays, unless --vault names its vault. Refunds that the account's
     schedules have in a replaced vault go back into their deposits.
 
+    The command also sends the refunds that are due, collects those of ended schedules, and lists those that are still
+    to come.
+
     Exits with 1 if there was nothing to withdraw.
     """
     receiver = parse_address_argument(to) if to else None
@@ -134,7 +143,7 @@ async def withdraw(
         ]
         current = await FeeVault.find(payer.chain)
         replaced = [found for found in vaults if current is None or found.address != current.address]
-        refunds = await find_schedule_refunds(payer.chain, payer.network.chain, replaced, payer.address)
+        in_use = [found for found in vaults if found not in replaced]
         # Whoever collects from a replaced vault does not expect a service to stop.
         if vault is None and replaced and (kept := await find_balance_in_use(payer)) is not None:
             vaults = replaced
@@ -142,6 +151,8 @@ async def withdraw(
                 "The balance in the current vault stays, because the account has an active schedule. To withdraw it "
                 f"too, run `hourglass fees withdraw --vault {kept.address}`."
             )
+    ended, pending = await release_refunds(payer, [*replaced, *in_use])
+    refunds = await find_schedule_refunds(payer.chain, payer.network.chain, replaced, payer.address)
     rows = []
     for found in vaults:
         amounts = await withdraw_credit(payer, found, selected_tokens or await found.tokens(), receiver)
@@ -155,6 +166,14 @@ async def withdraw(
         if selected_tokens is None or credit.token in selected_tokens:
             await collect_schedule_refund(payer, credit)
             rows.append({"withdrawn": credit.amount, "to": str(credit.account)})
+    for credit in await read_credits(in_use, *ended):
+        if selected_tokens is None or credit.token in selected_tokens:
+            await withdraw_refund(payer, credit)
+            rows.append({"withdrawn": credit.amount, "to": str(payer.address)})
+    for lock in pending:
+        print_note(f"! {lock.describe()}")
+    if pending:
+        print_note("→ Run this command again then, to collect the refunds.")
     if not rows:
         print_note(f"{payer.address} has no credit in {' or '.join(str(found.address) for found in vaults)}.")
     print_rows(output, "Paid out", rows)

@@ -1,5 +1,6 @@
 """The commands of `hourglass schedule`."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
@@ -7,7 +8,7 @@ import typer
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
-from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.cli.common.arguments import (
     CreatorOption,
     parse_address_argument,
@@ -24,6 +25,7 @@ from hourglass.cli.common.schedule_rows import (
     warn_about_low_deposits,
 )
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.schedule.reading import describe_leftovers, find_ended_leftovers, find_only_creator
 from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
@@ -32,7 +34,12 @@ from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.policies.starters import allow_in_policies
-from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account, return_deposit
+from hourglass.operations.schedules.account import (
+    ScheduleAccount,
+    find_abandoned,
+    open_schedule_account,
+    require_schedules,
+)
 from hourglass.operations.schedules.creating import (
     ScheduleCreator,
     WorkflowStartRules,
@@ -41,14 +48,15 @@ from hourglass.operations.schedules.creating import (
     parse_sponsored_limits,
 )
 from hourglass.operations.schedules.funding import warn_about_new_limits, warn_about_used_limit
+from hourglass.operations.schedules.leftovers import Leftovers, empty_account
 from hourglass.operations.schedules.renewals import (
+    explain_missing_cover,
     fund_renewals,
     require_renewals,
     sponsor_renewals,
     warn_about_missing_cover,
 )
 from hourglass.operations.schedules.sponsoring import (
-    end_sponsorship,
     find_budgeted_vault,
     find_sponsoring_vault,
     is_meant_for_sponsorship,
@@ -208,7 +216,12 @@ async def renewals(
 
     If you have a daily budget in the fee vault and name a workflow, the command sets the account up without a deposit,
     and your balance pays for it. For such an account, --deposit adds to your balance.
+
+    Showing the account needs no key.
     """
+    if not context.has_account and (deposit, per_day, max_gas_price) == (None, None, None):
+        show_record(output, _renewal_row(await _read_renewals_without_key(context, workflow)))
+        return
     payer = await context.payer()
     latest = None if workflow is None else await require_latest_workflow(payer.chain, payer.address, workflow)
     account = await require_renewals(payer.chain, payer.network).account_of(payer.address)
@@ -243,25 +256,40 @@ async def list_(
     ] = False,
     output: Output = Format.table,
 ) -> None:
-    """List the account's schedules with their next occurrence and remaining deposit."""
-    account = await open_schedule_account(await context.payer())
-    overviews = (
-        *await account.schedules.list_timed_overviews(),
-        *await account.schedules.list_event_overviews(),
+    """List the account's schedules with their next occurrence and remaining deposit, and ended schedules' refunds.
+
+    If the network file has no key and you pass no account, lists every account's schedules.
+    """
+    schedules = await require_schedules(await context.chain(), context.network.chain)
+    owner = context.account.address if context.has_account else None
+    overviews = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+    own = [overview for overview in overviews if owner in (None, overview.owner)]
+    shown_schedules = await schedules.refine_forecasts(
+        overviews if all else [overview for overview in own if schedule_state(overview) != "ended"]
     )
-    shown_schedules = await account.schedules.refine_forecasts(
-        [
-            overview
-            for overview in overviews
-            if all or (overview.owner == account.address and schedule_state(overview) != "ended")
-        ]
+    leftovers = await await_with_progress(
+        "Finding refunds", find_ended_leftovers(context, own if all or owner else ())
     )
-    now = (await account.chain.head()).timestamp
-    rows = [schedule_row(await account.schedules.add_trigger_names(overview)) for overview in shown_schedules]
+    refunds = {schedule: describe_leftovers(found) for schedule, found in leftovers.items()}
+    now = (await schedules.chain.head()).timestamp
+    rows = [
+        schedule_row(await schedules.add_trigger_names(overview))
+        | {"refunds": refunds.get(overview.schedule, "")}
+        | ({"owner": str(overview.owner)} if owner is None else {})
+        for overview in shown_schedules
+    ]
     empty_message = "There is no schedule yet: create one with `hourglass schedule create`."
     print_rows(output, "" if rows else empty_message, rows)
     warn_about_low_deposits(shown_schedules, now)
-    for overview in await account.find_abandoned():
+    if owner is None:
+        return
+    for schedule, text in refunds.items():
+        if text:
+            print_note(
+                f"→ The ended schedule {schedule} has refunds: {text}. `hourglass schedule delete {schedule}` "
+                "collects them."
+            )
+    for overview in await find_abandoned(schedules, owner):
         print_note(
             f"! A schedule of {overview.workflow!r} holds {format_ether(overview.balance_wei)} in an earlier "
             "`Schedules` contract, which the network file does not name. If the network has moved, create the "
@@ -272,8 +300,8 @@ async def list_(
 @app.command(name="show")
 async def show_(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
     """Show a schedule's settings, next occurrence, recent executions, and missed occurrences with their reasons."""
-    account = await open_schedule_account(await context.payer())
-    schedules, deliveries = account.schedules, await open_deliveries(account.chain, account.network.chain)
+    chain, config = await context.chain(), context.network.chain
+    schedules, deliveries = await require_schedules(chain, config), await open_deliveries(chain, config)
     found, timed = (
         await await_with_progress(
             "Querying the chain", diagnose_schedule(schedules, parse_address_argument(address), deliveries)
@@ -282,7 +310,9 @@ async def show_(context: AccountContext, address: ScheduleAddress, output: Outpu
     )
     if not found.stands.is_for_events:
         timed = await schedules.view(found.stands.schedule, SHOWN_OCCURRENCES)
-    show_record(output, schedule_details(found, timed))
+    leftovers = await find_ended_leftovers(context, [found.stands])
+    coming = describe_leftovers(Leftovers(locks=leftovers.get(found.stands.schedule, Leftovers()).locks))
+    show_record(output, schedule_details(found, timed) | ({"refunds to come": coming} if coming else {}))
 
 
 @app.command()
@@ -383,18 +413,50 @@ async def trust(context: AccountContext, address: ScheduleAddress) -> None:
 async def delete(context: AccountContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
     """End a schedule, and withdraw the rest of its deposit. Its running executions continue, unless you pass --cancel.
 
-    Your balance in the fee vault stops sponsoring the schedule. Run the command again to withdraw refunds that reach
-    the schedule later.
+    Your balance in the fee vault stops sponsoring the schedule. The command lists the refunds that are still to come,
+    with their dates. Run it again to collect them. To stop a whole service, use `hourglass release close`.
     """
-    account = await open_schedule_account(await context.payer())
-    current = await account.schedules.limits(parse_address_argument(address))
-    ended = SpendingLimits(current.per_day_wei, current.max_gas_price_wei, 0)
-    await account.send_owner_call(parse_address_argument(address), "setLimits", ended.as_tuple())
-    if cancel:
-        await _cancel_executions(account, address)
-    await end_sponsorship(account, parse_address_argument(address))
-    await return_deposit(account, parse_address_argument(address))
-    print_note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")
+    account, schedule = await open_schedule_account(await context.payer()), parse_address_argument(address)
+    current = await account.schedules.limits(schedule)
+    (owner,) = await account.chain.view(load_contract("TimedSchedule"), schedule, "owner")
+    with account.progress.resumable():
+        # Another account's call reverts, with an error that names the owner.
+        if current.runs or owner != account.address:
+            await account.send_owner_call(schedule, "setLimits", replace(current, runs=0).as_tuple())
+        if cancel:
+            await _cancel_executions(account, address)
+        funds, pending = await empty_account(account, schedule)
+    amounts = [
+        (await read_currency(account.chain, token)).format_amount(each) for token, each in funds.items()
+    ]
+    received = (
+        f"{account.address} has received {' and '.join(amounts)} from it" if funds else "it has no deposit"
+    )
+    print_note(f"The schedule has ended, and {received}.")
+    for lock in pending:
+        print_note(f"! {lock.describe()}")
+    if any(lock.payer == schedule for lock in pending):
+        print_note(f"→ To collect the refunds, run `hourglass schedule delete {schedule}` again then.")
+    elif pending:
+        print_note(
+            "→ The refunds go to your balance in the fee vault, which `hourglass fees withdraw` pays out."
+        )
+
+
+async def _read_renewals_without_key(context: AccountContext, workflow: str | None) -> RenewalAccount:
+    """Return the renewal account of the only creator that fits, and warn if it would not cover the workflow."""
+    chain, network = await context.chain(), context.network
+    factory = require_renewals(chain, network)
+    creator = await find_only_creator(factory.schedules, workflow)
+    if (account := await factory.account_of(creator)) is None:
+        raise invalid_config_error(
+            f"{creator} has no renewal account: create it with --deposit ETHER, and for a Safe, --safe {creator}."
+        )
+    if workflow is not None:
+        definition = (await require_latest_workflow(chain, creator, workflow)).definition
+        if gap := await explain_missing_cover(chain, network, creator, definition, context.progress):
+            print_note(f"! {gap}")
+    return account
 
 
 async def _cancel_executions(account: ScheduleAccount, address: str) -> None:

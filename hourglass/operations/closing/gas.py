@@ -102,6 +102,6 @@ async def _plan_deposit(plan: ClosePlan, payer: Payer, deposits: GasDeposits, co
 
 def _explain_unknown(chain_id: int, targets: Iterable[Address]) -> str:
     return (
-        f"It also pays for {', '.join(map(str, targets))}, which no workflow of yours on this network names. To release "
-        f"it, run `hourglass gas cover ADDRESS --max-gas 0 --chain {chain_id}`."
+        f"It also pays for {', '.join(map(str, targets))}, which no workflow of yours on this network names. To "
+        f"release it, run `hourglass gas cover ADDRESS --max-gas 0 --chain {chain_id}`."
     )

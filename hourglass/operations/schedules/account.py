@@ -7,6 +7,7 @@ from typing import Any
 from hourglass.chain.builds import find_earlier_deployments
 from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.tokens import balance_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ConfigError
@@ -38,18 +39,18 @@ class ScheduleAccount(Payer):
         running = await find_running(self, overview.creator, overview.workflow, [schedule])
         return [execution_id for execution_id in running if await cancel_if_running(self, execution_id)]
 
-    async def find_abandoned(self) -> list[ScheduleOverview]:
-        """Return the account's funded schedules in earlier `Schedules` contracts that the network file does not name.
 
-        Finds only contracts that were deployed with CREATE2. Raises ChainError.
-        """
-        earlier = await find_earlier_deployments(self.chain, "Schedules", str(self.chain.state_machine))
-        found: list[ScheduleOverview] = []
-        for address in earlier.values():
-            if address != self.schedules.address:
-                schedules = EvmSchedules(self.chain, address)
-                found += (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
-        return [overview for overview in found if overview.owner == self.address and overview.balance_wei]
+async def find_abandoned(schedules: EvmSchedules, owner: Address) -> list[ScheduleOverview]:
+    """Return the owner's funded schedules in earlier `Schedules` contracts that the network file does not name.
+
+    Finds only contracts that were deployed with CREATE2. Raises ChainError.
+    """
+    chain, found = schedules.chain, list[ScheduleOverview]()
+    for address in (await find_earlier_deployments(chain, "Schedules", str(chain.state_machine))).values():
+        if address != schedules.address:
+            earlier = EvmSchedules(chain, address)
+            found += (*await earlier.list_timed_overviews(), *await earlier.list_event_overviews())
+    return [overview for overview in found if overview.owner == owner and overview.balance_wei]
 
 
 async def read_funds(
@@ -84,12 +85,14 @@ async def return_deposit(
     return funds
 
 
-async def open_schedule_account(payer: Payer) -> ScheduleAccount:
-    """Connect a payer to the network's `Schedules` contract.
-
-    Raises ConfigError(CONTRACT_MISSING) if the network file has no `chain.schedules`.
-    """
-    schedules = await open_schedules(payer.chain, payer.network.chain)
-    if schedules is None:
+async def require_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules:
+    """Return the network's `Schedules`. Raises ConfigError(CONTRACT_MISSING) without `chain.schedules`."""
+    if (schedules := await open_schedules(chain, config)) is None:
         raise ConfigError(Reason.CONTRACT_MISSING, "The network file has no `chain.schedules`.")
+    return schedules
+
+
+async def open_schedule_account(payer: Payer) -> ScheduleAccount:
+    """Connect a payer to the network's `Schedules` contract. Raises as `require_schedules` does."""
+    schedules = await require_schedules(payer.chain, payer.network.chain)
     return ScheduleAccount(payer.network, payer.chain, payer.sender, schedules, project=payer.project)

@@ -41,6 +41,14 @@ class OwnedAccount:
         return cls(overview.schedule, not (has_runs and may_start), overview)
 
 
+def is_closed(limits: SpendingLimits | None) -> bool:
+    """Return True for an account that was ended by closing or publishing, and that a declaration may replace.
+
+    `hourglass schedule delete` keeps the daily limit, and publishing respects that deletion.
+    """
+    return limits is not None and not limits.runs and not limits.per_day_wei
+
+
 async def read_limits(chain: EvmChain, account: Address) -> SpendingLimits:
     """Return the limits of a schedule or a renewal account. Raises ChainError."""
     limits, _ = await chain.view(load_contract("TimedSchedule"), account, "standing")
