@@ -74,12 +74,6 @@ def normalize_address(text: str) -> str:
         return str(Address.parse(text))
     except ChecksumError:
         raise ValueError("invalid checksum (EIP-55); copy the address again") from None
-    except ValueError:
-        if not text.startswith(("0x", "0X")):
-            raise
-        raise ValueError(
-            f"expected 0x and 40 hexadecimal digits, got 0x and {len(text) - 2} characters that are not an address"
-        ) from None
 
 
 FilePath = Annotated[Path, AfterValidator(lambda path: Path(expand_home(str(path))))]
