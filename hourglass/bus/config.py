@@ -1,8 +1,9 @@
 """Settings for a node's connection to the bus, including authentication and TLS."""
 
 import ssl
+from urllib.parse import urlsplit
 
-from pydantic import Field, model_validator
+from pydantic import Field, field_validator, model_validator
 
 from hourglass.secrets.files import build_client_tls_context
 from hourglass.settings.types import FilePath, StrictModel
@@ -57,8 +58,25 @@ class BusConfig(StrictModel):
     existing streams to this number but never lower it.
     """
 
+    @field_validator("url")
+    @classmethod
+    def _check_credentials(cls, url: str) -> str:
+        if "@" in url and not all(map(_has_whole_credentials, url.split(","))):
+            raise ValueError("percent-encode each of # / ? , [ ] in the URL's password, such as %23 for #")
+        return url
+
     @model_validator(mode="after")
     def _check_single_auth_method(self) -> "BusConfig":
         if self.nkey_seed_file is not None and self.credentials_file is not None:
             raise ValueError("set either nkey_seed_file or credentials_file, not both")
         return self
+
+
+def _has_whole_credentials(url: str) -> bool:
+    """Return False if a reserved character cuts the URL's password short, so that its start would count as a port."""
+    try:
+        parts = urlsplit(url.strip() if "://" in url else f"//{url.strip()}")
+        _ = parts.port
+    except ValueError:
+        return False
+    return "@" not in url or "@" in parts.netloc or parts.scheme in ("ws", "wss")

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from random import shuffle
 from types import ModuleType
 from typing import Any, TypeVar
+from urllib.parse import unquote
 
 import nats.errors
 import nats.js.errors
@@ -202,6 +203,8 @@ class NodeClient(Client):
 
     is_closing = False
     credentials: Credentials | None = None
+    decodes_url = True
+    """False to send the URL's password or token as it is written, without percent-decoding."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -226,6 +229,20 @@ class NodeClient(Client):
                 raise UnencryptedServerError(f"{address} does not support TLS, but the settings require TLS")
             info["tls_required"] = True
         await super()._process_info(info, initial_connection)
+
+    def _connect_command(self) -> bytes:
+        """Percent-decode the credentials in the server's URL (RFC 3986), which nats-py sends as they are."""
+        assert self._current_server is not None
+        user, password = self._current_server.uri.username, self._current_server.uri.password
+        if not self.decodes_url or user is None or self._signature_cb is not None:
+            return super()._connect_command()
+        options = self.options
+        decoded = {"token": user} if password is None else {"user": user, "password": password}
+        self.options = options | {name: unquote(text) for name, text in decoded.items()}
+        try:
+            return super()._connect_command()
+        finally:
+            self.options = options
 
     @property
     def is_clustered(self) -> bool:
@@ -319,16 +336,34 @@ async def open_client(config: BusConfig, refusals: RejectionTracker) -> NodeClie
     shuffle(servers)
     for _ in servers[1:]:
         try:
-            return await _connect_client(config, refusals, servers)
+            return await _log_in(config, refusals, servers)
         except BusError as error:
             if error.reason in TRANSIENT_REASONS:
                 raise
             log.warning("a bus server refuses", reason=error.reason.code, detail=error.detail)
             servers = [*servers[1:], servers[0]]
-    return await _connect_client(config, refusals, servers)
+    return await _log_in(config, refusals, servers)
 
 
-async def _connect_client(config: BusConfig, refusals: RejectionTracker, servers: list[str]) -> NodeClient:
+async def _log_in(config: BusConfig, refusals: RejectionTracker, servers: list[str]) -> NodeClient:
+    """Connect with the URL's decoded password, or else with the password as written, which earlier releases sent."""
+    passwords = [url.rpartition("@")[0] for url in servers]
+    try:
+        try:
+            return await _connect_client(config, refusals, servers, decodes_url=True)
+        except BusError as error:
+            if error.reason is not Reason.BUS_DENIED or all(unquote(text) == text for text in passwords):
+                raise
+        return await _connect_client(config, refusals, servers, decodes_url=False)
+    except BusError as error:
+        if error.reason is not Reason.BUS_DENIED or not any(passwords):
+            raise
+        raise BusError(error.reason, f"{error.detail} Check the password or token in `bus.url`.") from error
+
+
+async def _connect_client(
+    config: BusConfig, refusals: RejectionTracker, servers: list[str], *, decodes_url: bool
+) -> NodeClient:
     async def on_error(error: Exception) -> None:
         log.debug("bus", error=describe_error(error))
         if (refusal := refusals.report(error)) is not None:
@@ -351,6 +386,7 @@ async def _connect_client(config: BusConfig, refusals: RejectionTracker, servers
     # Load credentials before creating the client, because a client that never connected cannot be closed.
     auth_options = _auth_options(config)
     client = NodeClient()
+    client.decodes_url = decodes_url
     if config.credentials_file is not None:
         client.credentials = Credentials.read(config.credentials_file)
     async with AsyncExitStack() as stack:
@@ -404,6 +440,9 @@ async def close_client(client: NodeClient) -> None:
             await client.close()
     except Error:
         log.debug("closed without goodbye")
+    # If a rejection interrupts nats-py's own cleanup, the client counts as closed while its socket is open.
+    if isinstance(client._transport, TcpTransport):
+        client._transport.close()  # type: ignore[no-untyped-call]
 
 
 def peers_lack_storage(error: nats.js.errors.APIError) -> bool:
