@@ -1,5 +1,6 @@
 """Prepares a server's response for the handler: decompresses it within the size limit, and removes secrets."""
 
+import re
 import zlib
 from collections.abc import Sequence
 from contextlib import suppress
@@ -36,6 +37,12 @@ ARCHIVE_SIGNATURES = (
     *(b"\x78" + bytes([level]) for level in (0x01, 0x5E, 0x9C, 0xDA)),
 )
 """The first bytes of gzip, ZIP, Zstandard, xz, 7z, LZ4, bzip2 and zlib data, at every compression level."""
+NO_CODING = re.compile(
+    r"|identity|none|binary|[78]bit|utf-?8|(us-)?ascii|latin-?1|iso-8859-[0-9]+|windows-125[0-8]"
+)
+"""What servers write into Content-Encoding for an uncompressed body. Each character set extends ASCII, so a secret
+can be found in it.
+"""
 GZIP_OR_ZLIB, RAW_DEFLATE = zlib.MAX_WBITS | 32, -zlib.MAX_WBITS
 PARTIAL_CONTENT = 206
 SUCCESS = range(200, 300)
@@ -97,9 +104,10 @@ def _has_wrapper(body: bytes) -> bool:
 
 
 def _decompress(response: Response, secrets: Sequence[SecretHistory], max_bytes: int) -> Steps[bytes]:
-    encoding = header(response.headers, "content-encoding").lower()
+    names = (name.strip() for name in header(response.headers, "content-encoding").lower().split(","))
+    encoding = ",".join(name for name in names if not NO_CODING.fullmatch(name))
     is_plain_transfer = header(response.headers, "transfer-encoding").lower() in ("", "chunked")
-    if not response.body or (is_plain_transfer and encoding in ("", "identity")):
+    if not response.body or (is_plain_transfer and not encoding):
         return response.body
     if not is_plain_transfer or encoding not in ("gzip", "x-gzip", "deflate"):
         raise RefusedError(Reason.HTTP_FAILED, "The response has an encoding other than gzip or deflate.")

@@ -101,6 +101,29 @@ async def test_raw_deflate_is_read_within_the_size_limit() -> None:
     assert raised.value.reason is Reason.HTTP_LIMIT_EXCEEDED
 
 
+def labelled(encoding: str, body: bytes) -> Context:
+    headers = {"Content-Encoding": encoding}
+    return context_for(
+        fetch,
+        http=lambda _: httpx.Response(200, headers=headers, stream=httpx.ByteStream(body)),
+        secrets={"KEY": MockSecret("7be04d1a93c6f258", query=["key"])},
+    )
+
+
+@pytest.mark.parametrize("encoding", ["UTF-8", "utf8", "ISO-8859-1", "none", "gzip, UTF-8", "identity, gzip"])
+async def test_a_character_set_as_content_encoding_is_ignored_and_secrets_are_scrubbed(encoding: str) -> None:
+    body = b"padding " * 50 + b"7be04d1a93c6f258"
+    ctx = labelled(encoding, zlib.compress(body, wbits=31) if "gzip" in encoding else body)
+    response = await ctx.http.get("https://api.test/", params={"key": ctx.secret("KEY")})
+    assert response.text == "padding " * 50 + ctx.secret("KEY")
+
+
+@pytest.mark.parametrize("encoding", ["br", "zstd", "UTF-16", "utf-8, br", "gzip, gzip"])
+async def test_a_content_encoding_that_could_hide_a_secret_is_refused(encoding: str) -> None:
+    with pytest.raises(httpx.ReadError, match="encoding"):
+        await labelled(encoding, b"body").http.get("https://api.test/")
+
+
 def test_undeclared_secret_is_rejected() -> None:
     with pytest.raises(ValueError, match="OTHER"):
         context_for(fetch, secrets={"OTHER": "abc"})
