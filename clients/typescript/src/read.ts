@@ -2,6 +2,7 @@
 
 import { ensure, StreamError } from "./errors.js";
 import { workflowIdOf } from "./proofs.js";
+import { lowerCaseId } from "./tree.js";
 import { parseValue, type StreamValue } from "./values.js";
 import type { Verifier } from "./verifier.js";
 
@@ -29,6 +30,8 @@ export interface SubscribeOptions extends ReadOptions {
 }
 
 const DEFAULT_MAX_AGE_S = 60;
+/** Any current time in milliseconds is greater. */
+const MAX_TIME_S = 1e12;
 const MAX_CHOSEN_KEYS = 100;
 const MAX_LINE_LENGTH = 512 * 1024;
 const RECONNECT_MS = 1_000;
@@ -136,6 +139,12 @@ export function subscribe(options: SubscribeOptions): () => void {
 export async function fetchValue(options: ReadOptions & { time?: number; interval?: number }): Promise<StreamValue> {
   checkOptions(options);
   const { verifier, time, interval = 1, maxAge = DEFAULT_MAX_AGE_S } = options;
+  if (time !== undefined && !(Number.isInteger(Number(time)) && time >= 0 && time < MAX_TIME_S)) {
+    throw new RangeError(`\`time\` must be a Unix time in whole seconds, not ${time}.`);
+  }
+  if (!(typeof interval === "number" && interval > 0)) {
+    throw new RangeError(`\`interval\` must be the stream's interval in seconds, such as 2, not ${interval}.`);
+  }
   const stop = new AbortController();
   const timer = setTimeout(() => stop.abort(silence(FETCH_TIMEOUT_MS)), FETCH_TIMEOUT_MS);
   const waitForMissingKeys = missingKeyWait(options, () => true);
@@ -144,8 +153,7 @@ export async function fetchValue(options: ReadOptions & { time?: number; interva
     const url = streamUrl(aggregator, time === undefined ? "latest" : `at/${time}`, asked);
     for await (const line of readLines(url, stop.signal)) {
       const { proof, value } = parseAnswer(line, asked);
-      const isAsked = time === undefined || (value.time >= time && value.time < time + interval);
-      ensure(isAsked, "bad_time", `${aggregator} answered with the value of ${value.time}, not ${time}.`);
+      if (time !== undefined) checkTime(value.time, time, interval);
       try {
         await verifier.verify(proof, time === undefined ? maxAge : Infinity);
       } catch (error) {
@@ -168,6 +176,17 @@ export async function fetchValue(options: ReadOptions & { time?: number; interva
     clearTimeout(timer);
     stop.abort();
   }
+}
+
+/** No proof states the stream's interval, so only the caller can say how late the first tick from `asked` on may be. */
+function checkTime(found: number, asked: number, interval: number): void {
+  ensure(found >= asked, "bad_time", `The value is from ${found}, which is before ${asked}.`);
+  ensure(
+    found < asked + interval,
+    "bad_time",
+    `The value is from ${found}, ${found - asked} s after ${asked}, but \`interval\` is ${interval} s. ` +
+      "If the stream ticks less often, pass its interval in seconds.",
+  );
 }
 
 function isUntrusted(error: unknown): boolean {
@@ -200,7 +219,7 @@ function streamUrl(aggregator: string, route: string, { verifier, keys, phase, c
   const stream = version ? workflowIdOf(source, version) : name;
   const url = new URL(`${aggregator.replace(/\/$/, "")}/streams/${stream}/${route}`);
   // A fixed order lets readers of the same keys share the aggregator's encoding and a CDN's copy.
-  if (keys) url.searchParams.set("keys", [...keys].sort().join());
+  if (keys) url.searchParams.set("keys", keys.map(lowerCaseId).sort().join());
   if (phase) url.searchParams.set("phase", phase);
   if (chain) url.searchParams.set("chain", String(chain));
   if (source.payload !== "0x") url.searchParams.set("payload", source.payload);

@@ -12,9 +12,16 @@ export interface Leaf extends KeyedValue {
   id: Hex;
 }
 
-/** Returns the ID by which contracts know a key. 64 lower-case hex digits, with or without `0x`, are an ID. */
+const ID = /^(0x)?[0-9a-f]{64}$/i;
+
+/** Returns the ID by which contracts know a key. 64 hex digits, with or without `0x`, are an ID. */
 export function keyId(key: string): Hex {
-  return /^(0x)?[0-9a-f]{64}$/.test(key) ? `0x${key.slice(-64)}` : keccak256(stringToBytes(key));
+  return ID.test(key) ? `0x${key.slice(-64).toLowerCase()}` : keccak256(stringToBytes(key));
+}
+
+/** Returns a key in the spelling that earlier aggregators also accept. A name keeps its case. */
+export function lowerCaseId(key: string): string {
+  return ID.test(key) ? key.toLowerCase() : key;
 }
 
 /** Returns the root to which a leaf's path leads. */

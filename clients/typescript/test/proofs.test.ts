@@ -27,6 +27,10 @@ test("trees have the vectors' IDs and roots", () => {
 test("an ID is the same key with and without 0x", () => {
   const bare = "ab".repeat(32);
   assert.deepEqual([keyId(bare), keyId(`0x${bare}`)], [`0x${bare}`, `0x${bare}`]);
+  for (const upper of [bare.toUpperCase(), `0x${bare.toUpperCase()}`, `0x${bare}`.toUpperCase()]) {
+    assert.equal(keyId(upper), `0x${bare}`);
+  }
+  assert.notEqual(keyId("btc/usd"), keyId("BTC/USD"));
 });
 
 for (const one of cases) {

@@ -211,6 +211,23 @@ test("all keys are checked against the root, and a past value against the time a
   await assert.rejects(fetchValue({ aggregators: [honest], verifier, time: good.time - 1 }), because("bad_time"));
 });
 
+test("a time between two ticks names the interval, and an impossible time sends no request", async (context) => {
+  let requests = 0;
+  const url = await aggregator(context, (_, response) => {
+    requests += 1;
+    response.end(json(good.proof));
+  });
+  const options = { aggregators: [url], verifier: verifierWith(), keys: ["BTC/USD"] };
+  for (const wrong of [{ time: good.time * 1000 }, { time: good.time + 0.5 }, { time: good.time, interval: 0 }]) {
+    await assert.rejects(fetchValue({ ...options, ...wrong }), RangeError);
+  }
+  assert.equal(requests, 0);
+  await assert.rejects(fetchValue({ ...options, time: good.time - 1 }), /`interval` is 1 s/);
+  await assert.rejects(fetchValue({ ...options, time: good.time - 5, interval: 5 }), /`interval` is 5 s/);
+  await assert.rejects(fetchValue({ ...options, time: good.time + 1, interval: 5 }), /which is before/);
+  assert.equal((await fetchValue({ ...options, time: good.time - 4, interval: 5 })).time, good.time);
+});
+
 test("calldata carries only the chosen keys", async (context) => {
   const url = await aggregator(context, (_, response) => response.end(json(`${good.proof}ffff`)));
   const value = await fetchValue({ aggregators: [url], verifier: verifierWith(), keys: ["ETH/USD", "BTC/USD"] });

@@ -21,8 +21,8 @@ MAX_PROVEN_KEYS = 100
 LENGTH_BYTES = 4
 """The size of the length that precedes an encoded key list."""
 CACHED_KEY_LISTS = 64
-ID_PATTERN = re.compile(r"(?:0x)?[0-9a-f]{64}")
-"""Pyth's API returns feed IDs without 0x. No name is that long."""
+ID_PATTERN = re.compile(r"(?:0[xX])?[0-9a-fA-F]{64}")
+"""Pyth's API returns feed IDs without 0x. No name is that long, so no spelling of an ID was ever hashed."""
 FORBIDDEN_CHARACTERS = re.compile(r"[,\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 """Commas separate the keys in a URL. The ranges are explicit, so that every Python version accepts the same keys."""
 
@@ -31,7 +31,7 @@ def key_id(key: str) -> bytes:
     """Return the 32-byte ID by which contracts know a key of a keyed stream.
 
     Args:
-        key: A name such as "BTC/USD", or an ID of 64 lower-case hexadecimal digits, with or without 0x.
+        key: A name such as "BTC/USD", or an ID of 64 hexadecimal digits in either case, with or without 0x.
 
     Returns:
         The keccak256 hash of the name in UTF-8, or the ID itself.
@@ -40,13 +40,13 @@ def key_id(key: str) -> bytes:
         ValueError: The name is empty, has more than 48 bytes, or contains a comma or a control character.
     """
     if ID_PATTERN.fullmatch(key):
-        return bytes.fromhex(key.removeprefix("0x"))
+        return bytes.fromhex(key[-2 * WORD_BYTES :])
     if FORBIDDEN_CHARACTERS.search(key):
         raise ValueError("a key must not contain a comma or a control character")
     name = key.encode()
     if not 1 <= len(name) <= MAX_KEY_BYTES:
         raise ValueError(
-            f"a key must have 1 to {MAX_KEY_BYTES} bytes, not {len(name)}, or be 64 lower-case hex digits"
+            f"a key must have 1 to {MAX_KEY_BYTES} bytes, not {len(name)}, or be 64 hexadecimal digits"
         )
     return bytes(keccak(name))
 

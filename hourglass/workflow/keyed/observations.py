@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import WORD_BYTES
 from hourglass.workflow.keyed.keys import (
     LENGTH_BYTES,
     MAX_KEY_BYTES,
@@ -91,8 +92,12 @@ def _to_bytes(values: dict[str, int]) -> bytes:
     try:
         keys = key_list_of(tuple(values))
         if set(map(type, values.values())) == {int}:
-            # The list spells each ID with 0x, and the handler may not.
-            numbers = [values[name if name in values else name[2:]] for name in keys.names]
+            # The list spells each ID with 0x and in lower case, and the handler may not.
+            listed = {
+                f"0x{key[-2 * WORD_BYTES :].lower()}" if len(key) > MAX_KEY_BYTES else key: value
+                for key, value in values.items()
+            }
+            numbers = [listed[name] for name in keys.names]
             return keys.encoded + struct.pack(f">{len(values)}q", *numbers)
     except (ValueError, TypeError, struct.error):
         pass  # The slower check below names the item.

@@ -77,7 +77,8 @@ def test_a_workflow_has_a_limit_on_keyed_values_per_second() -> None:
         (7, 1, "number 2 is invalid"),
         ("", 1, "not 0"),
         ("é" * 25, 1, "not 50"),
-        ("0x" + "A" * 64, 1, "lower-case"),
+        ("0x" + "A" * 63, 1, "64 hexadecimal"),
+        (key_id("good").hex().upper(), 1, "same ID"),
         ("a,b", 1, "comma"),
         ("a\x1b", 1, "control"),
         ("\ud800", 1, "control"),
@@ -96,6 +97,13 @@ def test_an_id_is_the_same_key_with_and_without_its_prefix() -> None:
     bare = "ab" * 32
     assert key_id(bare) == key_id(f"0x{bare}") == bytes.fromhex(bare)
     assert KEYED.encode({bare: 1, "BTC": 2}) == KEYED.encode({f"0x{bare}": 1, "BTC": 2})
+
+
+@pytest.mark.parametrize("written", ["AB" * 32, "0x" + "AB" * 32, "0X" + "AB" * 32, "0x" + "aB" * 32])
+def test_an_id_is_the_same_key_in_either_case_but_a_name_is_not(written: str) -> None:
+    assert key_id(written) == b"\xab" * 32
+    assert KEYED.encode({written: 1, "BTC": 2}) == KEYED.encode({"ab" * 32: 1, "BTC": 2})
+    assert len({key_id(name) for name in ("0x" + "AB" * 20, "0x" + "ab" * 20, "BTC", "btc")}) == 4
 
 
 def test_no_keys_and_too_many_keys_fail_the_tick() -> None:
