@@ -19,6 +19,7 @@ from hourglass.errors import ConfigError, HourglassError
 from hourglass.project.contract_addresses import PROJECT, project_folder, requested_contracts
 from hourglass.project.executed_files import ExecutedFiles, UncachedLoader
 from hourglass.project.handler_sources import exception_text
+from hourglass.project.missing_modules import missing_module_advice
 from hourglass.project.name_clashes import INTERNAL_PACKAGES
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
@@ -78,7 +79,7 @@ def describe_import_error(location: str, error: Exception) -> str:
         and not Path(frame.filename).is_relative_to(Path(__file__).parents[1])
     ]
     position = f"{lines[-1].filename}, line {lines[-1].lineno}" if lines else location
-    return f"{position}: {exception_text(error).removesuffix('.')}."
+    return f"{position}: {exception_text(error).removesuffix('.')}.{missing_module_advice(error, folder)}"
 
 
 def find_module_file(folder: Path, module: str) -> Path | None:

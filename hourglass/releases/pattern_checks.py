@@ -17,7 +17,7 @@ def check_patterns(folder: Path, config: ReleaseConfig, files: Collection[str]) 
         if any(patterns.matches(path, is_folder) for path, is_folder in entries):
             continue
         if (folder / pattern.strip("/")).exists():
-            remedy = "It exists, but is an empty folder, is in `release.exclude`, or can never be bundled."
+            remedy = "It exists: check `release.exclude`, or name a folder's files, as in out/**/*.json."
         elif "/" in pattern.removesuffix("/"):
             remedy = "Create the file first, for example by compiling, or correct the pattern."
         else:
