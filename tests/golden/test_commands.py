@@ -1,5 +1,6 @@
 """What commands say of phase attempts, byte for byte: `-o json`, recordings and records are released formats."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,12 @@ def test_why(asked: tuple[str, ...], ask: Ask, same: Same, executions: dict[str,
 def test_debug(ask: Ask, same: Same, executions: dict[str, str]) -> None:
     same("debug.json", ask("debug", "-o", "json").encode())
     same("debug-expired.json", ask("debug", executions["expired"], "-o", "json").encode())
+
+
+def test_debug_as_text_gives_each_attempts_length_in_seconds(ask: Ask) -> None:
+    text = " ".join(ask("debug", "--timeout-analysis").split())
+    assert re.search(r"\(\d+ s\)", text)
+    assert "{attempt" not in text
 
 
 @pytest.mark.parametrize("name", [*ENDED, "open", "cancelled"])

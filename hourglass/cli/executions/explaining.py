@@ -12,6 +12,7 @@ from hourglass.cli.common.arguments import parse_address_argument, resolve_execu
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.delivery_states import DeliveryState, read_delivery_states
 from hourglass.cli.common.open_records import find_task_attempt, open_records
+from hourglass.cli.executions.own_advice import without_self_reference
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
@@ -123,14 +124,14 @@ def explanation_to_json(explanation: Explanation, names: dict[str, str]) -> dict
     row: dict[str, Any] = {
         "sentence": explanation.sentence,
         "cause": None if cause is None else cause.code,
-        "advice": "" if cause is None else cause.advice,
+        "advice": "" if cause is None else without_self_reference(cause.advice),
     }
     if verdict is None:
         return row | EMPTY_EXECUTION_FIELDS
     attempt = verdict.attempt
     return row | {
         "cause": verdict.code or row["cause"],
-        "advice": verdict.advice or row["advice"],
+        "advice": without_self_reference(verdict.advice) or row["advice"],
         "execution": "0x" + attempt.slot.execution_id.hex(),
         "phase": attempt.slot.phase_index,
         "attempt": attempt.slot.attempt,
