@@ -1,8 +1,9 @@
 """Describes a transaction for the person who signs it. Performs no I/O.
 
-A description follows from the calldata alone. It says what a bundled contract does with such a call, and does not show
-that the recipient is that contract. The calldata may come from a third party, as a timelock operation's does, so text
-arguments are quoted, and a description accounts for every byte.
+A description follows from the calldata alone, except for the name of a contract that is not bundled. It says what a
+bundled contract does with such a call, and does not show that the recipient is that contract. The calldata may come
+from a third party, as a timelock operation's does, so text arguments are quoted, and a description accounts for every
+byte.
 """
 
 import json
@@ -21,6 +22,7 @@ from hourglass.chain.create2 import FACTORY, compute_create2_address
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.phase_guard import PHASE_GUARD, parse_phase_guard
 from hourglass.chain.roles import role_name
+from hourglass.chain.schedule_marks import describe_mark
 from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import decode_leniently, encode
 from hourglass.workflow.identifiers import WORD_BYTES, Address
@@ -46,9 +48,19 @@ def summarize_call(call: Call, chain: EvmChain) -> tuple[str, str]:
 
 
 def _as_contract_call(call: Call, chain: EvmChain) -> CallContract:
-    return CallContract(
-        call_target(call, chain.state_machine), encode_calldata(chain.machine, call), call_value_wei(call)
-    )
+    to, data = call_target(call, chain.state_machine), encode_calldata(chain.machine, call)
+    name = call.deployed_name if isinstance(call, CallContract) else ""
+    return CallContract(to, data, call_value_wei(call), deployed_name=name)
+
+
+def _name_deployment(call: CallContract, is_summary: bool) -> str:
+    """Name a bundled contract by its code. For other code, tell a signer that the name is only the sender's."""
+    given = call.deployed_name and _summarize_word(call.deployed_name)
+    if is_summary:  # only the sender reads it, so it need not load every build
+        return given or "a contract"
+    if bundled := identify_creation_code(call.data[WORD_BYTES:]):
+        return bundled
+    return f"a contract that the sender calls {given}" if given else "a contract"
 
 
 def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str, str]:
@@ -65,9 +77,7 @@ def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str
         )
     if to == FACTORY:
         address = compute_create2_address(data[WORD_BYTES:], data[:WORD_BYTES])
-        # A summary is shown under a step that names the contract, so it need not load every build.
-        name = None if is_summary else identify_creation_code(data[WORD_BYTES:])
-        return "deploy", f"deploy {name or 'a contract'} to {address}{ether}"
+        return "deploy", f"deploy {_name_deployment(call, is_summary)} to {address}{ether}"
     if (function := find_function(data)) is None:
         selector = "0x" + data[:SELECTOR_BYTES].hex()
         calldata = "" if is_summary else f": Its calldata is {_format_bytes(data)}"
@@ -87,6 +97,8 @@ def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str
         return function.name, f"{function.name}{f'({listed})' if listed else ''} of {to}{ether}"
     listed = ", ".join([*shown, *(_format_named(*pair) for pair in parameters)])
     warning = f". WARNING: The arguments are followed by {_format_bytes(extra)}" if extra else ""
+    if function.name.startswith("create") and (mark := describe_mark(extra)):
+        warning = f" {mark}."
     return function.name, f"{function.name}({listed}) of {to}{ether}: {function.notice}{warning}"
 
 

@@ -244,6 +244,8 @@ class CallContract(BaseCall):
     to: Address
     data: bytes
     value_wei: int = 0
+    deployed_name: str = field(default="", kw_only=True, compare=False, repr=False)
+    """The sender's name for the contract that the call deploys, if any. It appears only in descriptions."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,7 +28,7 @@ def compute_create2_address(code: bytes, salt: bytes = SALT) -> Address:
 
 
 async def deploy_if_missing(
-    chain: EvmChain, sender: TransactionSender, code: bytes, salt: bytes = SALT
+    chain: EvmChain, sender: TransactionSender, code: bytes, salt: bytes = SALT, name: str = ""
 ) -> int:
     """Deploy the contract if it does not exist yet. Return the gas used, or 0 if it already existed.
 
@@ -44,4 +44,4 @@ async def deploy_if_missing(
             "github.com/Arachnid/deterministic-deployment-proxy explains how to deploy it."
         )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
-    return (await sender.send(CallContract(FACTORY, salt + code))).gas_used
+    return (await sender.send(CallContract(FACTORY, salt + code, deployed_name=name))).gas_used

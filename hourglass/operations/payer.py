@@ -80,6 +80,6 @@ class Payer:
 
         Raises ConfigError or ChainError.
         """
-        deploying = deploy_if_missing(self.chain, self.sender, code, salt)
+        deploying = deploy_if_missing(self.chain, self.sender, code, salt, name)
         gas_used = await self.progress.during(f"Deploying {name}", deploying)
         return compute_create2_address(code, salt), gas_used

@@ -3,17 +3,16 @@
 from typing import Annotated
 
 import typer
-from pydantic import TypeAdapter, ValidationError
 
 from hourglass.avs.discovery import open_deployment
 from hourglass.avs.log_cache import LogCache
-from hourglass.avs.values import Amount
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.doctor.results import Grade
+from hourglass.settings.quantities import parse_amount_with_unit
 from hourglass.settings.usage_errors import invalid_config_error
 
 SUMMARIES = {
@@ -59,8 +58,8 @@ async def check(
 def _parse_amount(text: str) -> int:
     try:
         # A bare number would be read as wei, and almost any stake would then pass.
-        return TypeAdapter(Amount).validate_python(text)
-    except ValidationError:
+        return parse_amount_with_unit(text)
+    except ValueError:
         raise invalid_config_error(
             f"--value-at-risk {text}: expected an amount with a unit, such as `500 ether`."
         ) from None

@@ -189,3 +189,14 @@ def test_a_signer_reads_the_name_of_a_bundled_contract_but_not_of_an_altered_one
     for deployed, name in ((code, "TrustPolicy"), (b"\0" + code[1:], "a contract")):
         _, text = describe_call(CallContract(FACTORY, SALT + deployed), CHAIN)
         assert text == f"deploy {name} to {compute_create2_address(deployed)}"
+
+
+def test_a_signer_reads_the_senders_name_for_other_code_but_no_name_replaces_a_bundled_one() -> None:
+    for code, given, summarized, described in (
+        (b"code", "GuardedUpkeep", "GuardedUpkeep", "a contract that the sender calls GuardedUpkeep"),
+        (b"code", "A to 0x1\n", r'"A to 0x1\n"', r'a contract that the sender calls "A to 0x1\n"'),
+        (load_contract("TrustPolicy").bytecode, "Harmless", "Harmless", "TrustPolicy"),
+    ):
+        call, address = CallContract(FACTORY, SALT + code, deployed_name=given), compute_create2_address(code)
+        assert summarize_call(call, CHAIN)[1] == f"deploy {summarized} to {address}"
+        assert describe_call(call, CHAIN)[1] == f"deploy {described} to {address}"
