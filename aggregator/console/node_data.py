@@ -93,7 +93,8 @@ class ConsoleData:
 
     def version(self, workflow_id: WorkflowId) -> int | None:
         """Return a workflow's version number, or None until `definitions` has read the workflow."""
-        return self.source.known_version(workflow_id)
+        workflow = self.source.known_workflow(workflow_id)
+        return None if workflow is None else workflow.version
 
     async def block_timestamps(self, blocks: Iterable[BlockNumber]) -> Mapping[BlockNumber, ChainTime]:
         """Return the block timestamps that are cached or can be read within the timeout."""

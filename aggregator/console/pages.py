@@ -57,10 +57,11 @@ class ConsolePage:
 class ConsoleSection:
     """A section that an extension adds to the top of the console's first page."""
 
+    title: str
     template: Path
     """A Jinja template, which receives the loaded value as `section`."""
-    load: Callable[[ConsoleData], Awaitable[object | None]]
-    """Returns the section's data, or None to omit the section. Other page views wait meanwhile."""
+    load: Callable[[ConsoleData, str], Awaitable[object | None]]
+    """Returns the section's data for a search query, or None to omit the section. Other page views wait meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,12 +74,15 @@ class Pages:
     sections: Sequence[ConsoleSection] = ()
 
     async def render_execution_list(self, params: Mapping[str, str]) -> BytesIO:
-        """Render the execution list for the given URL query parameters. Without any, the extensions' sections lead."""
-        is_front = Search.parse(params) == Search()
-        loaded = [(section, await section.load(self.data)) for section in self.sections if is_front]
-        sections = [(load_template(section.template), data) for section, data in loaded if data is not None]
+        """Render the execution list for these URL query parameters. The extensions' sections precede its first page."""
+        search = Search.parse(params)
+        sections = [
+            (section.title, load_template(section.template), loaded)
+            for section in (self.sections if search.page == 1 else ())
+            if (loaded := await section.load(self.data, search.query)) is not None
+        ]
         history = self.data.history
-        found = search_executions(history, Search.parse(params))
+        found = search_executions(history, search)
         # Copy the events, because a reorg may remove some while block timestamps are being read.
         events = [tuple(history.events[execution.execution_id]) for execution in found.executions]
         times, definitions = await asyncio.gather(
@@ -237,6 +241,7 @@ class Pages:
             "has_streams": bool(streams),
             "troubled_streams": sum(stream.has_problem for stream in streams),
             "here": here,
+            "has_sections": bool(self.sections),
             "head": node.head,
             "has_tasks": node.mailbox_tasks() is not None,
             "links": [page for page in self.extension_pages if page.link_title is not None],

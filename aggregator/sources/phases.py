@@ -325,10 +325,9 @@ class PhaseSource:
             self.history.names.setdefault(workflow_id, found.definition.name)
         return self._workflows[workflow_id]
 
-    def known_version(self, workflow_id: WorkflowId) -> int | None:
-        """Return a workflow's version number, or None if the workflow has not been read."""
-        workflow = self._workflows.get(workflow_id)
-        return None if workflow is None else workflow.version
+    def known_workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow | None:
+        """Return a registered workflow, or None if it has not been read."""
+        return self._workflows.get(workflow_id)
 
     async def is_stream(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> bool:
         """Return True if the phase is a stream, which keeps only its latest value. Raises ChainError."""

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from functools import partial
 
-from aggregator.extension import ExtensionFactory
+from aggregator.extension import ExtensionFactory, NodeCore
 from aggregator.metrics import METRICS as CORE_METRICS
 from hourglass.chain.past_events import EventContract
 from hourglass.extensions.delivery.audit.metrics import METRICS as AUDIT_METRICS
@@ -20,6 +20,8 @@ from hourglass.extensions.schedules.contracts.port import Schedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.extensions.schedules.extension import SchedulesExtension
 from hourglass.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
+from hourglass.extensions.services.console_sources import OpenSources
+from hourglass.extensions.services.extension import ServicesExtension
 
 METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *AUDIT_METRICS, *SCHEDULE_METRICS, *FEE_METRICS)
 """The definitions of all aggregator metrics, including the extensions'. The documentation is generated from this list.
@@ -37,13 +39,24 @@ def aggregator_extensions(
     renewals: RenewalAccounts | None = None,
     meters: Meters | None = None,
     fee_records: RecordStore | None = None,
+    services: OpenSources | None = None,
 ) -> list[ExtensionFactory]:
     """Return the extensions for `aggregator.node.run`.
 
     An extension is included even if its contracts are missing, so that every node has the same routes and metrics.
     """
+    built: list[SchedulesExtension] = []
+
+    def build_schedules(core: NodeCore) -> SchedulesExtension:
+        built[:] = [SchedulesExtension(schedules, schedule_creations, core, renewals)]
+        return built[0]
+
+    def build_services(core: NodeCore) -> ServicesExtension:
+        return ServicesExtension(services, built[0].served_schedules, core)
+
     return [
         partial(DeliveryExtension, deliveries, reports, other_chains, payers),
-        partial(SchedulesExtension, schedules, schedule_creations, renewals=renewals),
+        build_schedules,
         partial(FeesExtension, meters, fee_records),
+        build_services,
     ]

@@ -41,6 +41,8 @@ from hourglass.extensions.fees.record_store import FolderStore
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
+from hourglass.extensions.services.console_sources import BURST_REQUESTS, REQUESTS_PER_S, open_paced_sources
+from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import Address
 
 app = typer.Typer()
@@ -143,6 +145,13 @@ async def open_contracts(
         renewals=open_renewals(chain, config.chain),
         meters=EvmMeters(chain),
         fee_records=FolderStore(),
+        services=partial(
+            open_paced_sources,
+            chain,
+            config,
+            [other.deliveries for other in other_chains],
+            TokenBucket(REQUESTS_PER_S, BURST_REQUESTS),
+        ),
     )
     return contracts, extensions
 

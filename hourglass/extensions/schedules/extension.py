@@ -10,7 +10,7 @@ from hourglass.chain.calls import Call
 from hourglass.chain.past_events import EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.schedules.console_pages import SchedulePages
-from hourglass.extensions.schedules.contracts.port import Schedules, StartOccurrence
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Schedules, StartOccurrence
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts, RenewStream
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.extensions.schedules.jobs.pending_actions import PendingActions
@@ -52,6 +52,10 @@ class SchedulesExtension(Extension):
         if (starts := self._starts) is not None:
             needs = ScheduleNeeds(core.source, lambda: starts.overview, starts.find_streaming)
             core.outlook.sources.append(needs.list_needs)
+
+    def served_schedules(self) -> Sequence[ScheduleOverview]:
+        """Return the schedules that the node tracks, as of its latest poll."""
+        return () if self._starts is None else self._starts.overview
 
     def jobs(self) -> Sequence[Job]:
         """Return the payment job, the start job and the renewal job."""
