@@ -4,6 +4,7 @@ In addition to the routes that every node serves (`hourglass.monitoring.status_s
 
     GET  /executions/{id}            the phase attempts of an execution that this node has processed
     POST /executions/{id}/approvals  submit an approval for a waiting phase: {"phase": 2, "approval": "0x…"}
+    GET  /progress?execution={id}    the last check and the problems of each open phase; needs no token
     GET  /streams/{workflow}/…       a stream's values and proofs: `aggregator/stream_routes.py`
     GET  /tables/{avs}/…             a copy of an operator table: `aggregator/table_routes.py`
     GET  /evidence                   equivocation evidence, in the format that `hourglass evidence` reads
@@ -13,7 +14,7 @@ Extensions add their own routes.
 """
 
 import json
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import Any, Protocol
@@ -36,6 +37,7 @@ from hourglass.monitoring.status_server import (
     serve_status_api,
 )
 from hourglass.reasons import Reason
+from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS, Progress
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex
 
 
@@ -48,6 +50,10 @@ class StatusApiNode(MonitoredNode, Protocol):
 
     def execution_status(self, execution_id: ExecutionId) -> dict[str, Any]:
         """Return an execution's status as JSON-compatible data, with `phases` as an asynchronous iterator."""
+        ...
+
+    def progress(self, executions: Collection[ExecutionId]) -> Progress:
+        """Return the progress of these executions' open phases."""
         ...
 
 
@@ -89,11 +95,20 @@ async def serve_status(
             return web.json_response(refusal, status=HTTPStatus.SERVICE_UNAVAILABLE)
         return web.json_response({"signer": str(signer)})
 
+    async def progress(request: web.Request) -> web.Response:
+        if streams is not None:
+            await streams.take_turn()
+        if len(texts := request.query.getall("execution", ())) > MAX_PROGRESS_EXECUTIONS:
+            raise web.HTTPBadRequest(text=f"Too many executions: name at most {MAX_PROGRESS_EXECUTIONS}.")
+        return web.json_response(node.progress(set(map(parse_execution_id, texts))))
+
     guarded = reject_dns_rebinding if console is None else console.protect_data_handler
     routes = [
         web.get("/executions/{id}", guarded(execution)),
         web.post("/executions/{id}/approvals", guarded(approve)),
         web.get("/evidence", guarded(evidence)),
+        # Authors have no token. Like the warnings of /readyz, the response has no value and no third party's text.
+        web.get("/progress", progress),
     ]
     for route in extension_routes:
         if isinstance(route.handler, type):

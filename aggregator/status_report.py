@@ -29,6 +29,7 @@ from aggregator.metrics import (
 )
 from aggregator.participation import operator_table_metrics, participation_metrics
 from aggregator.phases_at_risk import open_phase_metrics
+from aggregator.progress_report import build_progress
 from aggregator.responses import ResponseRouter
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
@@ -44,6 +45,7 @@ from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import OTHER_LABEL
 from hourglass.reasons import Reason, reason_by_code
+from hourglass.records.progress import Progress
 from hourglass.records.stream_health import STOPPED_REASONS
 from hourglass.workflow.alarms import UNTIL_FEATURE
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
@@ -137,6 +139,11 @@ class NodeReport:
                 execution_id = ExecutionId(bytes.fromhex(stream["execution"][2:]))
                 failing.setdefault(execution_id, set()).add(PhaseIndex(stream["phase"]))
         return failing
+
+    def progress(self, executions: Collection[ExecutionId]) -> Progress:
+        """Return the response body of `GET /progress`."""
+        node = self.node
+        return build_progress(node.phases, node.source, node.streams, executions, node.head)
 
     def warnings(self) -> list[HourglassError]:
         """Return the problems that need attention, although the node is ready."""

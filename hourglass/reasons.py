@@ -1051,6 +1051,36 @@ class Reason(Enum):
         "All aggregators are down, or their settings lack `chain.schedules`.",
         "Start an aggregator with `chain.schedules` set. Until then, anyone can call the schedule's `start()`.",
     )
+    SERVICE_STOPPED = (
+        "service_stopped", Fault.AUTHOR,
+        "Nothing starts this service's executions.",
+        "The service is not published, was closed, or its schedules are paused or have ended.",
+        "Run `hourglass release publish` in the project, or `hourglass schedule resume` for a paused schedule.",
+    )
+    HEALTH_UNKNOWN = (
+        "health_unknown", Fault.USER,
+        "A part of this service's state could not be read.",
+        "An RPC endpoint, the bus or every aggregator did not respond, or the network file does not name it.",
+        "Check the network file's `aggregators`, `bus` and `chains`, and ask the AVS whether its nodes are running.",
+    )
+    DELIVERY_OVERDUE = (
+        "delivery_overdue", Fault.AGGREGATOR,
+        "A result has not reached its consumer in time.",
+        "No aggregator sent the delivery, or a consumer on a destination chain rejects it.",
+        "Run `hourglass why` with the execution's ID. Anyone can deliver the result with `hourglass workflow deliver`.",
+    )
+    FEED_HALTED = (
+        "feed_halted", Fault.AUTHOR,
+        "A feed is halted, so its reads revert.",
+        "A certified value is beyond the feed's bounds.",
+        "Check the price's sources. The feed resumes by itself once a value is within its bounds.",
+    )
+    FEED_OVERDUE = (
+        "feed_overdue", Fault.AGGREGATOR,
+        "A feed's value is older than its heartbeat.",
+        "The stream has no values, the feed rejects them, or no aggregator sends the update.",
+        "Run `hourglass why` with the ID of the stream's execution.",
+    )
     DELIVERY_UNPAID = (
         "delivery_unpaid", Fault.AUTHOR,
         "The delivery of this result is not funded.",

@@ -16,6 +16,13 @@ from hourglass.client.execution import Execution
 from hourglass.client.releases import Rollout
 from hourglass.client.results import Result
 from hourglass.client.service import DeployedSchedule
+from hourglass.extensions.services.health import (
+    ServiceEffect,
+    ServiceFunds,
+    ServiceHealth,
+    ServiceProblem,
+    ServiceState,
+)
 from hourglass.operations.closing.outcome import Closing, Money
 from hourglass.operations.feeds.site import DeployedContract
 from hourglass.operations.registration import Registration
@@ -34,6 +41,11 @@ __all__ = [
     "Result",
     "Rollout",
     "SafeBatch",
+    "ServiceEffect",
+    "ServiceFunds",
+    "ServiceHealth",
+    "ServiceProblem",
+    "ServiceState",
     "Streamed",
 ]
 

@@ -26,6 +26,7 @@ from hourglass.client.web3_chain import open_web3_chain
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
+from hourglass.extensions.services.health import ServiceHealth
 from hourglass.operations.connection import Connection
 from hourglass.operations.network_config import NetworkConfig, network_of, read_access_token
 from hourglass.operations.payer import Payer, ReportingSender
@@ -578,6 +579,42 @@ class Client(ReleaseMethods, ServiceMethods):
         )
         request = self._sources.aggregators, self._sources.token, chain_id, arguments
         return await asyncio.to_thread(fetch_signed_report, *request)
+
+    async def health(self, workflow: Workflow | str, *, creator: str | None = None) -> ServiceHealth:
+        """Return whether a service works: the verdict that `hourglass status` and the console show.
+
+        Use a client from `from_network`. Any other client cannot read the schedules or the bus, so what
+        depends on them is unknown. A failed read makes the state unknown too, instead of raising an exception.
+
+        Args:
+            workflow: The workflow or its name. The verdict covers all its recent versions.
+            creator: The account that published it. Defaults to the client's account.
+
+        Returns:
+            The service's state, last check, last effect, problems and funds.
+
+        Raises:
+            ConfigError: The client is read-only, and `creator` is not given.
+
+        Example:
+            ```python
+            health = await client.health("my-keeper")
+            if health.state.needs_attention:
+                print(health.problems[0].detail)
+            ```
+        """
+        from hourglass.operations.services.monitor import DeclaredService, ServiceMonitor
+
+        address = Address.parse(creator) if creator else self._connection.required_sender.account.address
+        service = (
+            DeclaredService(workflow, True) if isinstance(workflow, str) else DeclaredService.of(workflow)
+        )
+        network = self._settings.model_copy(update={"aggregators": tuple(self._sources.aggregators)})
+        async with AsyncExitStack() as stack:
+            (health,) = await ServiceMonitor(
+                stack, network, [service], address, self._connection.chain
+            ).read()
+        return health
 
     async def cursor(self, workflow: Workflow, phase: Phase[Any]) -> str:
         """Return a cursor positioned after all current results of a phase.

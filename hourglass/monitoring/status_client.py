@@ -1,6 +1,7 @@
 """HTTP client for the status API of a node: its health, and an aggregator's records of an execution."""
 
 import json
+from collections.abc import Iterable
 from typing import Any
 
 from hourglass.runtime.http_fetch import Request, fetch
@@ -50,6 +51,12 @@ def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: byt
 def fetch_status(url: str, token: str = "") -> dict[str, Any] | None:
     """Fetch a node's status. Return None if the node does not respond."""
     return _get_json(f"{url}/status", token) or None
+
+
+def fetch_progress(url: str, executions: Iterable[ExecutionId]) -> dict[str, Any]:
+    """Fetch an aggregator's report on the executions' open phases. Return an empty dict if it does not respond."""
+    query = "&".join(f"execution=0x{execution.hex()}" for execution in executions)
+    return _get_json(f"{url}/progress?{query}", "", is_slow=True)
 
 
 def fetch_readiness(url: str, token: str = "") -> dict[str, dict[str, Any]]:

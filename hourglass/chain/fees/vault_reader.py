@@ -88,7 +88,7 @@ class VaultReader:
 
     async def events(self, name: str, first: BlockNumber, last: BlockNumber) -> list[VaultEvent]:
         """Return the events of one rare kind in an inclusive block range."""
-        return await _read_events(self.chain, self.address, self.contract, name, first, last)
+        return await read_events(self.chain, self.address, self.contract, name, first, last)
 
     async def all_events(
         self, names: Iterable[str], first: BlockNumber, last: BlockNumber
@@ -109,13 +109,13 @@ async def find_installed_vaults(
 ) -> dict[Address, BlockNumber]:
     """Return the vaults of any kind that the state machine switched to in these blocks, each with its first block."""
     machine, found = load_contract("WorkflowStateMachine"), dict[Address, BlockNumber]()
-    for event in await _read_events(chain, chain.state_machine, machine, "FeeVaultSet", first, last):
+    for event in await read_events(chain, chain.state_machine, machine, "FeeVaultSet", first, last):
         if (address := event.fields["feeVault"]) != ZERO_ADDRESS:
             found.setdefault(address, event.block)
     return found
 
 
-async def _read_events(
+async def read_events(
     chain: Chain,
     emitter: Address,
     contract: Contract,
@@ -123,6 +123,7 @@ async def _read_events(
     first: BlockNumber,
     last: BlockNumber,
 ) -> list[VaultEvent]:
+    """Return a contract's events of one rare kind in an inclusive block range. Raises ChainError."""
     read = partial(chain.logs_matching, emitter, (contract.event_topic(name),))
     return [
         VaultEvent(log.block, *decoded)

@@ -8,9 +8,11 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.client import ScheduleView
+from hourglass.extensions.schedules.contracts.event_names import describe_filter
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import (
     describe_schedule,
+    foresee_obstacle,
     format_ether,
     is_active,
     is_deposit_low,
@@ -28,6 +30,9 @@ def schedule_row(overview: ScheduleOverview) -> dict[str, Any]:
         "schedule": str(overview.schedule),
         "workflow": overview.workflow,
         "every": overview.starts,
+        "filter": ""
+        if (awaits := overview.awaits) is None
+        else describe_filter(awaits.topics, awaits.at_least),
         "next": _format_time(overview.next_at) if overview.next_at and not overview.is_paused else "",
         "deposit": ETHER.format_amount(overview.funds_wei),
         "lasts until": _format_time(overview.lasts_until)[:DATE_LENGTH]
@@ -44,16 +49,16 @@ def schedule_state(overview: ScheduleOverview) -> str:
         return "paused"
     if not is_active(overview):
         return "ended"
-    is_blocked = overview.sponsor is not None and (overview.obstacle or not overview.can_pay)
+    is_blocked = foresee_obstacle(overview) or not overview.can_pay
     return "out of money" if is_blocked or overview.funds_wei == 0 else "running"
 
 
 def warn_about_low_deposits(schedules: Iterable[ScheduleOverview], now: int) -> None:
     """Warn about each schedule whose funds will run out within a few days."""
     for overview in schedules:
-        if overview.sponsor is not None:
+        if overview.sponsor is not None or (is_active(overview) and foresee_obstacle(overview)):
             status = describe_schedule(overview, now)
-            if status.cause in (Reason.BALANCE_SPENT, Reason.SCHEDULE_RUNS_DRY):
+            if status.cause in (Reason.BALANCE_SPENT, Reason.SCHEDULE_RUNS_DRY, Reason.SCHEDULE_UNPAID):
                 print_note(f"→ {overview.schedule}: {status.sentence} {status.advice}")
         elif is_deposit_low(overview, now):
             print_note(

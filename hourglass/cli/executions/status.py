@@ -1,4 +1,4 @@
-"""`hourglass status`: lists executions, or shows the phases of a single execution."""
+"""`hourglass status`: shows a project's services, lists executions, or shows the phases of a single execution."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -6,6 +6,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
@@ -126,9 +127,30 @@ async def status(
             "--watch", "-w", help="Keep refreshing until the execution ends, or until Ctrl-C for a list."
         ),
     ] = False,
+    check: Annotated[
+        bool,
+        typer.Option(
+            "--check",
+            help="Show only the project's services, or the one that --workflow names. Exit with 1 if one is "
+            "unhealthy, at risk or unknown. With --watch, print each change instead.",
+        ),
+    ] = False,
+    webhook: Annotated[
+        str | None,
+        typer.Option(
+            metavar="URL",
+            help="Check the services every minute, and post alerts to this URL in Alertmanager's format.",
+        ),
+    ] = None,
+    webhook_token_file: Annotated[
+        Path | None, typer.Option(help="A file with the bearer token that the webhook requires.")
+    ] = None,
     output: Output = Format.table,
 ) -> None:
-    """List executions, or show one execution's phases with their state, signers, stake and transactions.
+    """Show whether a project's services work and list executions, or show one execution's phases.
+
+    In a project, the table begins with each service: its last check, its last effect, what blocks the next one, and its
+    money. The services are those of the network file's account, or of --creator. No key or token is needed.
 
     States are read from the chain. Aggregators report which operators have responded, and why others have not.
     EXECUTION may also be the hash of a TaskMailbox task. Exits with 1 if the execution failed or was cancelled, or if
@@ -144,6 +166,21 @@ async def status(
         raise typer.BadParameter(
             "Filters apply only to the list of executions: remove either the filters or the execution ID."
         )
+    if webhook is None and webhook_token_file is not None:
+        raise typer.BadParameter("--webhook-token-file needs --webhook.")
+    if check or webhook is not None:
+        if execution_text is not None or filters != Filters(workflow, creator=creator):
+            raise typer.BadParameter(
+                "--check and --webhook take no execution, and only the filters --workflow and --creator."
+            )
+        from hourglass.cli.executions.services import check_services, open_webhook
+
+        receiver = None if webhook is None else open_webhook(webhook, webhook_token_file)
+        await check_services(
+            context, workflow, creator, output, watch=watch or receiver is not None, webhook=receiver
+        )
+    is_overview = execution_text is None and filters == Filters(limit=limit, creator=creator)
+    read_summary = _open_summary(context, creator) if is_overview and output is Format.table else None
     resolved_id = (
         None if execution_text is None else await resolve_execution_id(execution_text, network.chain)
     )
@@ -161,15 +198,30 @@ async def status(
         )
 
     first = await await_with_progress("Querying the chain", look())
+    if read_summary is not None:
+        await await_with_progress("Checking the services", read_summary())
     is_plain = output is Format.json or not (watch or first[1])
     with nullcontext() if is_plain else _open_screen(watch) as draw:
         async for title, current_state, rows in poll_with_backoff(look, first):
+            summary = "" if read_summary is None else await read_summary()
             if draw is None:
+                typer.echo(summary, nl=False)
                 print_rows(output, title, rows)
             else:
-                draw(_render_snapshot(title, current_state, rows))
+                draw(_render_snapshot(title, current_state, rows, summary))
             if not watch or current_state in FINAL_STATE_EXIT_CODES:
                 raise typer.Exit(FINAL_STATE_EXIT_CODES.get(current_state, Exit.FINE))
+
+
+def _open_summary(context: Context, creator: str | None) -> Callable[[], Awaitable[str]] | None:
+    """Return a function that describes the current project's services, or None outside a project."""
+    from hourglass.project.contract_addresses import PROJECT, project_folder
+
+    if not (project_folder(Path.cwd()) / PROJECT).is_file():
+        return None
+    from hourglass.cli.executions.services import ProjectSummary
+
+    return ProjectSummary(context, creator).read
 
 
 def _open_screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType], None]]":
@@ -178,14 +230,16 @@ def _open_screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType
     return open_screen(live)
 
 
-def _render_snapshot(title: str, state: str, rows: list[dict[str, Any]]) -> "RenderableType":
+def _render_snapshot(
+    title: str, state: str, rows: list[dict[str, Any]], summary: str = ""
+) -> "RenderableType":
     """Render a list of executions as text, or a single execution as a tree."""
     from rich.text import Text
 
     from hourglass.cli.executions.phase_tree import build_phase_tree
 
     if not state:
-        return Text.from_ansi(format_rows(title, rows))
+        return Text.from_ansi(summary + format_rows(title, rows))
     return build_phase_tree(title, [{**row, "result": _format_row_result(row)} for row in rows])
 
 

@@ -7,7 +7,7 @@ restart, alerts whose conditions still hold fire again.
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 
@@ -88,6 +88,26 @@ def readiness_cache_factor(config: AlertsConfig) -> float:
     return min([1.0, *(configured[rule.name] / rule.after_s for rule in costly if rule.after_s)])
 
 
+async def send_notifications(
+    webhook: Webhook, groups: Iterable[AlertGroup], clock: Callable[[], float]
+) -> None:
+    """Send all due notifications. If some fail, send the rest and then raise the last `WebhookError`."""
+    last_error: WebhookError | None = None
+    for group in groups:
+        notice = group.next_notification(clock())
+        if notice is None:
+            continue
+        try:
+            await webhook.post(webhook_payload(notice))
+        except WebhookError as error:
+            last_error = error
+            continue
+        group.acknowledge(notice, clock())
+        log.info("alerts sent", alert=group.rule.name, firing=len(notice.firing), over=len(notice.resolved))
+    if last_error is not None:
+        raise last_error
+
+
 @dataclass(slots=True)
 class AlertWatch:
     """Evaluates one node's alert rules and sends notifications to the webhook."""
@@ -148,23 +168,7 @@ class AlertWatch:
                 log.exception("alerts could not be sent")
 
     async def _send_notifications(self) -> None:
-        """Send all due notifications. If some fail, send the rest and then raise the last `WebhookError`."""
-        last_error: WebhookError | None = None
-        for group in self.groups:
-            notice = group.next_notification(time.time())
-            if notice is None:
-                continue
-            try:
-                await self.webhook.post(webhook_payload(notice))
-            except WebhookError as error:
-                last_error = error
-                continue
-            group.acknowledge(notice, time.time())
-            log.info(
-                "alerts sent", alert=group.rule.name, firing=len(notice.firing), over=len(notice.resolved)
-            )
-        if last_error is not None:
-            raise last_error
+        await send_notifications(self.webhook, self.groups, time.time)
         self._last_failure = None
 
     def _log_failure(self, state: RetryCallState) -> None:

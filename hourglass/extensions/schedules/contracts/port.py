@@ -249,6 +249,10 @@ class Schedules(Protocol):
         """
         ...
 
+    async def minimum_event_value(self, schedule: Address) -> int | None:
+        """Return the minimum value that an event must carry, or None if the schedule supports no minimum."""
+        ...
+
     async def timing(self, schedule: Address) -> Schedule:
         """Return a time-based schedule's immutable terms."""
         ...

@@ -12,6 +12,7 @@ from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.budget import counted_start_wei
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.reasons import Reason
+from hourglass.workflow.schedules import DAY_S
 
 UNSERVED_GRACE_S = 120
 """Seconds for which an occurrence may be due before the status reports that no aggregator has started it."""
@@ -135,7 +136,7 @@ def _describe_state(
         return ScheduleStatus(ended, Reason.NOT_DUE, left if schedule.balance_wei else "")
     if not refusal and not schedule.is_registered:
         refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
-    if refusal := refusal or schedule.obstacle or (_foresee_own_limit(schedule) if due is None else ""):
+    if refusal := refusal or (foresee_obstacle(schedule) if due is None else schedule.obstacle):
         found = explain_contract_error(refusal, schedule)
         problem = "cannot start executions" if due is None else f"has not started {due}"
         return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
@@ -186,12 +187,20 @@ def _describe_state(
     return ScheduleStatus(f"{waiting_sentence}.")
 
 
-def _foresee_own_limit(schedule: ScheduleOverview) -> str:
-    """Return the error with which a sponsored schedule's own limit would reject its next event, or ""."""
-    if schedule.sponsor is None or not schedule.is_for_events or (usage := schedule.usage) is None:
-        return ""
-    wanted = schedule.spent_today_wei + counted_start_wei(usage)
-    return f"DailyLimitReached({usage.per_day_wei}, {wanted})" if wanted > usage.per_day_wei else ""
+def foresee_obstacle(schedule: ScheduleOverview) -> str:
+    """Return the error with which the schedule's funds or limits would reject its next start, or ""."""
+    if schedule.obstacle or (usage := schedule.usage) is None:
+        return schedule.obstacle
+    if schedule.sponsor is not None:
+        counted_wei = counted_start_wei(usage) if schedule.is_for_events else 0
+    else:
+        counted_wei, funds_wei = schedule.start_wei or 0, schedule.balance_wei + schedule.credit_wei
+        if 0 < funds_wei < counted_wei:
+            return f"DepositTooSmall({counted_wei}, {funds_wei})"
+    is_today = (schedule.next_at or 0) // DAY_S <= usage.now // DAY_S
+    wanted = is_today * schedule.spent_today_wei + counted_wei
+    is_limited = counted_wei and schedule.funds_wei and wanted > usage.per_day_wei
+    return f"DailyLimitReached({usage.per_day_wei}, {wanted})" if is_limited else ""
 
 
 def _describe_missed_occurrence(

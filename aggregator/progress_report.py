@@ -1,0 +1,95 @@
+"""Builds the response of `GET /progress` from the node's open sessions. It makes no RPC request."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Collection
+
+from aggregator.attempt.quorum_health import (
+    WAITING_CODES,
+    has_no_cause,
+    is_quorum_failing,
+    lacks_waiting_quorum,
+)
+from aggregator.attempt.timings import ResponseKind, Step
+from aggregator.session_driver import SessionDriver
+from aggregator.sources.phases import PhaseSource
+from aggregator.status_types import StreamStatus
+from aggregator.stream_report import stream_statuses
+from aggregator.streams import Streams
+from aggregator.work.phases import PhaseWork
+from hourglass.chain.port import Block
+from hourglass.reasons import Reason, reason_by_code
+from hourglass.records.progress import PhaseProblem, PhaseProgress, Progress
+from hourglass.records.stream_health import describe_problems
+from hourglass.workflow.identifiers import ExecutionId
+
+
+def build_progress(
+    phases: PhaseWork,
+    source: PhaseSource,
+    streams: Streams,
+    executions: Collection[ExecutionId],
+    head: Block | None,
+) -> Progress:
+    """Report the open phases of these executions. A stream that a renewal has replaced is left out."""
+    drivers = [
+        driver for driver in phases.drivers.values() if driver.session.terms.slot.execution_id in executions
+    ]
+    statuses = stream_statuses(drivers, source.history, streams.tables)
+    reports = [_describe_stream(status) for status in statuses if not status.get("replaced")]
+    reports += [
+        _describe_attempt(driver)
+        for driver in drivers
+        if not (driver.session.terms.phase.is_stream or driver.session.terms.is_speculative)
+    ]
+    return {"chain_time": None if head is None else head.timestamp, "phases": reports}
+
+
+def _describe_stream(status: StreamStatus) -> PhaseProgress:
+    health, problems = status["health"], list[PhaseProblem]()
+    if chains := ", ".join(map(str, status["rejected_on"])):
+        detail = f"The stream's proofs fail on chain {chains}."
+        problems.append({"reason": Reason.STREAM_TABLE_REJECTED.code, "detail": detail})
+    problems += [
+        {"reason": each.reason.code, "detail": each.summary} for each in describe_problems(health, {})
+    ]
+    return {
+        "execution": status["execution"],
+        "phase": status["phase"],
+        "checked_s_ago": health["silent_s"] if health["tick"] else None,
+        "problems": problems,
+    }
+
+
+def _describe_attempt(driver: SessionDriver) -> PhaseProgress:
+    session, answers, now = driver.session, driver.answers, asyncio.get_running_loop().time()
+    opened_at = driver.steps.at.get(Step.OPENED, now)
+    is_failing = is_quorum_failing(session, answers, opened_at, now) or (
+        session.terms.awaits_condition and lacks_waiting_quorum(session, answers, opened_at)
+    )
+    polls = [at for response, at in answers.latest.values() if response.about == Reason.CONDITION_UNMET.code]
+    return {
+        "execution": "0x" + session.terms.slot.execution_id.hex(),
+        "phase": session.terms.slot.phase_index,
+        "checked_s_ago": int(now - max(polls)) if polls and not is_failing else None,
+        "problems": [_explain_failure(driver)] if is_failing and not has_no_cause(session, answers) else [],
+    }
+
+
+def _explain_failure(driver: SessionDriver) -> PhaseProblem:
+    """Name the most frequent refusal. An operator chooses its code, so only known codes are repeated."""
+    refusals = Counter(
+        reason
+        for response, _ in driver.answers.latest.values()
+        if response.said is ResponseKind.REFUSED and response.about not in WAITING_CODES
+        if (reason := reason_by_code(response.about)) is not None
+    )
+    if not refusals:
+        detail = "Too few operators respond with the same result."
+        return {"reason": Reason.QUORUM_NOT_REACHED.code, "detail": detail}
+    ((reason, count),) = refusals.most_common(1)
+    members = len(driver.session.terms.table.members)
+    return {
+        "reason": reason.code,
+        "detail": f"{count} of {members} operators refuse to sign. {reason.summary}",
+    }

@@ -1,0 +1,136 @@
+"""What is known about a service, before any judgement. Times are Unix timestamps."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from hourglass.certificate.table_rule import TableFacts, TableLimits
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.contracts.status import PossibleStart
+from hourglass.extensions.services.health import ServiceEffect, ServiceFunds
+from hourglass.reasons import Reason
+from hourglass.records.progress import Progress
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
+
+
+class Obstacle(NamedTuple):
+    """A condition under which a contract rejects the service's work."""
+
+    reason: Reason
+    detail: str
+
+
+class PhaseEnd(NamedTuple):
+    """The block and time at which a phase got its result."""
+
+    block: BlockNumber
+    at: int
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """An execution that the author or one of its trusted starters started."""
+
+    state: ExecutionState
+    version: RegisteredWorkflow
+    started_at: int
+    changed_at: int
+    """The time of its latest event."""
+    completions: dict[PhaseIndex, PhaseEnd]
+
+    @property
+    def label(self) -> str:
+        """The execution's ID as commands take it."""
+        return "0x" + self.state.execution_id.hex()
+
+
+@dataclass(frozen=True, slots=True)
+class Trigger:
+    """One of the author's schedules for the service."""
+
+    schedule: ScheduleOverview
+    is_trusted: bool = True
+    """False if consumers and operators reject the executions that it starts."""
+    due: PossibleStart | None = None
+    refusal: str = ""
+    """The contract error with which the due occurrence would fail to start."""
+
+
+@dataclass(frozen=True, slots=True)
+class Undelivered:
+    """The latest result that a consumer lacks, although it has received none since."""
+
+    execution: ExecutionId
+    completed_at: int
+    refusal: Obstacle | None = None
+    """The error of a simulated delivery. A delivery to a destination chain cannot be simulated without signatures."""
+    awaits_finality: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class FeedFacts:
+    """The state of a feed that a stream updates."""
+
+    heartbeat_s: int
+    is_halted: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Receiver:
+    """A consumer or a feed of the latest version."""
+
+    chain_id: int
+    address: Address
+    phase: PhaseIndex
+    last_effect: ServiceEffect | None = None
+    obstacles: tuple[Obstacle, ...] = ()
+    undelivered: Undelivered | None = None
+    feed: FeedFacts | None = None
+    needs_confirmations: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class TableUse:
+    """A chain's latest operator table, and what a phase or a receiver requires of it."""
+
+    subject: str
+    table: TableFacts | None
+    limits: TableLimits
+    is_for_start: bool = False
+    """True if only a new execution needs the table."""
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorPresence:
+    """What agents advertise on the bus."""
+
+    has_quorum: bool | None
+    """None if the bus could not be asked."""
+    detail: str
+    """Why there is no quorum, or why the bus could not be asked."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceFacts:
+    """The input of `judge_service`. A part that could not be read is empty, and has a sentence in `unread`."""
+
+    name: str
+    creator: Address | None
+    now: int = 0
+    expects_schedule: bool = False
+    """True if the author's project declares a trigger."""
+    latest: RegisteredWorkflow | None = None
+    searched_since: int | None = None
+    is_paused: bool = False
+    """True if the state machine is paused."""
+    triggers: tuple[Trigger, ...] = ()
+    runs: tuple[Run, ...] = ()
+    """The most recent executions, latest first."""
+    receivers: tuple[Receiver, ...] = ()
+    tables: tuple[TableUse, ...] = ()
+    funds: tuple[ServiceFunds, ...] | None = None
+    reports: tuple[Progress, ...] = ()
+    """The reports of the aggregators that responded."""
+    presence: OperatorPresence | None = None
+    unread: tuple[str, ...] = ()

@@ -1,0 +1,226 @@
+"""Collects the facts about a service from the chains, the aggregators and the bus."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from math import ceil
+
+from hourglass.certificate.table_rule import TableLimits
+from hourglass.chain.port import Chain
+from hourglass.chain.tables.acceptance import LATEST, TableId
+from hourglass.errors import HourglassError
+from hourglass.extensions.delivery.contracts.stream_feed import read_table_limits
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
+from hourglass.extensions.services.activity import ActivityCounter, DayActivity
+from hourglass.extensions.services.facts import Receiver, ServiceFacts, TableUse
+from hourglass.extensions.services.funds import read_gas_funds, read_vault_funds
+from hourglass.extensions.services.health import ServiceFunds, ServiceHealth
+from hourglass.extensions.services.receivers import ReceiverReader
+from hourglass.extensions.services.recent_logs import RecentLogs
+from hourglass.extensions.services.runs import MACHINE, MAX_RUNS, RunReader, Start, find_starts
+from hourglass.extensions.services.sources import ServiceSources, Window
+from hourglass.extensions.services.triggers import read_schedules, read_trigger
+from hourglass.extensions.services.verdict import judge_service
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
+from hourglass.workflow.schedules import DAY_S, occurrences_per_day
+
+MIN_DAYS, MAX_DAYS = 7, 62
+"""The days of history that are read: more than the minimum only for a long execution or a rare schedule."""
+
+
+@dataclass(slots=True)
+class ServiceReader:
+    """Reads services of one network. Keep it between reads, because it caches what cannot change."""
+
+    sources: ServiceSources
+    _logs: dict[ChainId, RecentLogs] = field(default_factory=dict)
+    _runs: RunReader = field(default_factory=RunReader)
+
+    async def read_health(self, creator: Address, name: str, expects_schedule: bool = False) -> ServiceHealth:
+        """Return the verdict on a service. A failed read is a problem in the verdict, not an exception."""
+        return judge_service((await self._survey(creator, name, expects_schedule)).facts)
+
+    async def read_with_activity(
+        self, creator: Address, name: str
+    ) -> tuple[ServiceHealth, Sequence[DayActivity] | None]:
+        """Return the verdict and the last days' activity, oldest first. The activity is None if a read failed."""
+        survey = await self._survey(creator, name, False)
+        try:
+            activity = await survey.count_activity()
+        except HourglassError:
+            activity = None
+        return judge_service(survey.facts), activity
+
+    async def _survey(self, creator: Address, name: str, expects_schedule: bool) -> "_Survey":
+        facts = ServiceFacts(name=name, creator=creator, expects_schedule=expects_schedule)
+        survey = _Survey(self.sources, self._logs, self._runs, creator, facts)
+        with survey.noting_failure("The chain"):
+            await survey.run()
+        return survey
+
+
+@dataclass(slots=True)
+class _Survey:
+    """One read of one service. A part that fails leaves the other parts intact."""
+
+    sources: ServiceSources
+    logs: dict[ChainId, RecentLogs]
+    runs: RunReader
+    creator: Address
+    facts: ServiceFacts
+    window: Window | None = None
+    starts: Sequence[Start] = ()
+    starters: set[Address] = field(default_factory=set)
+    readers: list[tuple[ReceiverReader, list[Receiver]]] = field(default_factory=list)
+
+    @contextmanager
+    def noting_failure(self, subject: str) -> Iterator[None]:
+        try:
+            yield
+        except HourglassError as error:
+            self._note(f"{subject} could not be read. {error}")
+
+    def _note(self, text: str) -> None:
+        self.facts = replace(self.facts, unread=(*self.facts.unread, text))
+
+    async def _open(self, chain: Chain, days: int) -> Window:
+        window = await Window.open(self.logs.setdefault(chain.chain_id, RecentLogs(chain)), days)
+        with self.noting_failure(f"The current state of chain {chain.chain_id}"):
+            await chain.check_lag(window.head, chain.clock())
+        return window
+
+    async def run(self) -> None:
+        sources, chain = self.sources, self.sources.chain
+        latest = await chain.latest_workflow(self.creator, self.facts.name)
+        self.facts = replace(self.facts, now=(await chain.head()).timestamp, latest=latest)
+        if latest is None:
+            return
+        if sources.schedules is None and self.facts.expects_schedule:
+            self._note("The network file has no `chain.schedules`, so the schedules could not be read.")
+        if sources.deliveries is None:
+            self._note("The network file has no `chain.deliveries`, so the consumers could not be read.")
+        schedules = await read_schedules(sources, self.creator, self.facts.name)
+        renewal = None if sources.renewals is None else await sources.renewals.account_of(self.creator)
+        days = _days_to_search(latest, schedules)
+        window = self.window = await self._open(chain, days)
+        self.starters = {
+            self.creator,
+            *(each.schedule for each in schedules),
+            *([renewal.address] if renewal else []),
+        }
+        self.starts = await find_starts(window, latest, self.starters)
+        runs = tuple([await self.runs.read(window, start) for start in self.starts[:MAX_RUNS]])
+        is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
+        self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
+        running = [run.state.execution_id for run in runs if run.state.open_phases]
+        reports = tuple(await sources.read_progress(running))
+        triggers = tuple([await read_trigger(sources, window, latest, each, runs) for each in schedules])
+        self.facts = replace(self.facts, reports=reports, triggers=triggers)
+        await self._read_chains(window, latest, days, schedules, renewal)
+        with self.noting_failure("The operator tables"):
+            tables = tuple(await self._read_tables(latest))
+            self.facts = replace(self.facts, tables=tables)
+        if sources.read_presence is not None:
+            with self.noting_failure("The operators' state on the bus"):
+                presence = await sources.read_presence(latest)
+                self.facts = replace(self.facts, presence=presence)
+
+    async def _read_chains(
+        self,
+        window: Window,
+        latest: RegisteredWorkflow,
+        days: int,
+        schedules: Sequence[ScheduleOverview],
+        renewal: RenewalAccount | None,
+    ) -> None:
+        """Read the receivers and the funds on every chain."""
+        sources, failures = self.sources, len(self.facts.unread)
+        funds = [
+            each async for each in read_vault_funds(window, self.creator, schedules, renewal, self.facts.runs)
+        ]
+        if sources.deliveries is not None:
+            funds += await self._read_chain(window, sources.deliveries.address, latest)
+        for chain_id in await self._list_destinations(window, latest):
+            if (destination := sources.destinations.get(chain_id)) is None:
+                self._note(f"The service delivers to chain {chain_id}, which the network's `chains` lacks.")
+                continue
+            with self.noting_failure(f"Chain {chain_id}"):
+                funds += await self._read_chain(
+                    await self._open(destination.chain, days), destination.deliveries, latest
+                )
+        if len(self.facts.unread) == failures:
+            self.facts = replace(self.facts, funds=tuple(funds), searched_since=window.since)
+
+    async def _list_destinations(self, window: Window, latest: RegisteredWorkflow) -> list[ChainId]:
+        """Return the chains on which the latest version has a consumer."""
+        if (reports := self.sources.reports) is None:
+            return []
+        since_deployment = replace(window, first=await window.chain.start_block())
+        logs = await since_deployment.logs(
+            "Reports", reports.address, "RemoteConsumerSet", latest.workflow_id
+        )
+        slots = {
+            (PhaseIndex(int.from_bytes(log.topics[2])), ChainId(int.from_bytes(log.topics[3])))
+            for log in logs
+        }
+        return sorted(
+            {slot[1] for slot in sorted(slots) if await reports.get_consumer(latest.workflow_id, *slot)}
+        )
+
+    async def _read_chain(
+        self, window: Window, deliveries: Address, latest: RegisteredWorkflow
+    ) -> list[ServiceFunds]:
+        reader = ReceiverReader(self.sources, window, deliveries, latest, self.starts, self.facts.runs)
+        receivers = await reader.read_all()
+        self.readers.append((reader, receivers))
+        self.facts = replace(self.facts, receivers=(*self.facts.receivers, *receivers))
+        feeds = [receiver.address for receiver in receivers if receiver.feed]
+        is_used = feeds or window.chain is not self.sources.chain
+        funds = await read_gas_funds(window, self.creator, feeds) if is_used else None
+        return [funds] if funds else []
+
+    async def _read_tables(self, latest: RegisteredWorkflow) -> list[TableUse]:
+        checks, source, uses = self.sources.tables, self.sources.chain.chain_id, []
+        for index, phase in enumerate(latest.definition.phases):
+            table = await checks[source](TableId(latest.operator_set(PhaseIndex(index)), LATEST))
+            max_age_s = table.receiver.max_age_s if table and table.receiver else 0
+            limits = TableLimits(
+                max_age_s=max_age_s, min_stake=phase.required_stake, needed_s=phase.timeout_s
+            )
+            uses.append(TableUse(f"Phase {phase.name!r}", table, limits, is_for_start=not phase.dependencies))
+        for reader, receivers in self.readers:
+            chain = reader.window.chain
+            for receiver in (each for each in receivers if each.feed or chain.chain_id != source):
+                table = await checks[chain.chain_id](TableId(latest.operator_set(receiver.phase), LATEST))
+                limits = (
+                    await read_table_limits(chain, receiver.address)
+                    if receiver.feed
+                    else (table and table.receiver) or TableLimits()
+                )
+                uses.append(TableUse(f"{receiver.address} on chain {chain.chain_id}", table, limits))
+        return uses
+
+    async def count_activity(self) -> Sequence[DayActivity] | None:
+        if self.window is None or self.facts.searched_since is None:
+            return None
+        counter, now = ActivityCounter(Counter(), Counter()), self.window.head.timestamp
+        await counter.add_executions(self.window, self.creator, self.starts, self.starters)
+        for reader, receivers in self.readers:
+            for receiver in receivers:
+                await counter.add_receiver(reader, receiver)
+        if not self.facts.receivers:
+            await counter.add_actions(self.window, [start.block for start in self.starts])
+        return counter.days(now - MIN_DAYS * DAY_S, now)
+
+
+def _days_to_search(latest: RegisteredWorkflow, schedules: Sequence[ScheduleOverview]) -> int:
+    """Return a period that contains the start of every running execution, and each schedule's latest occurrence."""
+    longest_s = sum(
+        phase.timeout_s * phase.options.effective_max_attempts for phase in latest.definition.phases
+    )
+    timings = [each.usage.timing for each in schedules if each.is_active and each.usage and each.usage.timing]
+    periods = [2 / rate for rate in map(occurrences_per_day, timings) if rate]
+    return min(MAX_DAYS, ceil(max(MIN_DAYS, longest_s / DAY_S, *periods)))

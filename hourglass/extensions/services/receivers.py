@@ -1,0 +1,223 @@
+"""Reads a service's consumers and feeds on one chain: their last effect, and what would reject the next one."""
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, replace
+
+from hourglass.chain.fees.gas_deposits import GasDeposits
+from hourglass.chain.port import ChainLog
+from hourglass.chain.report_finality import last_final_block
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.feed_events import decode_feed_value
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
+from hourglass.extensions.delivery.contracts.reimbursement import evaluate_terms
+from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Run, Undelivered
+from hourglass.extensions.services.health import ServiceEffect
+from hourglass.extensions.services.runs import Start
+from hourglass.extensions.services.sources import ServiceSources, Window
+from hourglass.reasons import Reason
+from hourglass.records.typed_results import decode_result, format_scaled
+from hourglass.workflow.definition import Consumer, RegisteredWorkflow
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex
+from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of
+
+FEED = "GuardedStreamFeed"
+SUPERSEDED_ERRORS = ("OldResult", "OldAnswer")
+"""The errors of a consumer that already has a later result."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReceiverReader:
+    """Reads the receivers of the latest version on one chain. Every coroutine may raise ChainError."""
+
+    sources: ServiceSources
+    window: Window
+    deliveries: Address
+    """The deliveries contract on the window's chain."""
+    latest: RegisteredWorkflow
+    starts: Sequence[Start]
+    runs: Sequence[Run]
+
+    @property
+    def _is_source(self) -> bool:
+        return self.window.chain.chain_id == self.sources.chain.chain_id
+
+    async def read_all(self) -> list[Receiver]:
+        """Return the receiver of each phase that has one on this chain."""
+        receivers = []
+        for index, phase in enumerate(self.latest.definition.phases):
+            if (consumer := await self._consumer_of(self.latest, PhaseIndex(index))) is not None:
+                receiver = Receiver(self.window.chain.chain_id, consumer.account, PhaseIndex(index))
+                receiver = await (
+                    self._add_feed(receiver) if phase.is_stream else self._add_deliveries(receiver, consumer)
+                )
+                receivers.append(
+                    replace(receiver, obstacles=tuple([each async for each in self._obstacles(receiver)]))
+                )
+        return receivers
+
+    async def _consumer_of(self, version: RegisteredWorkflow, index: PhaseIndex) -> Consumer | None:
+        deliveries, reports = self.sources.deliveries, self.sources.reports
+        if self._is_source:
+            return None if deliveries is None else await deliveries.get_consumer(version.workflow_id, index)
+        chain_id = self.window.chain.chain_id
+        return None if reports is None else await reports.get_consumer(version.workflow_id, index, chain_id)
+
+    async def _obstacles(self, receiver: Receiver) -> AsyncIterator[Obstacle]:
+        window, where = self.window, f"{receiver.address} on chain {receiver.chain_id}"
+        guard = await window.view(
+            "GuardedDeliveries", receiver.address if receiver.feed else self.deliveries, "guard"
+        )
+        if guard not in (None, ZERO_ADDRESS) and await window.view("Guard", guard, "stopped"):
+            yield Obstacle(
+                Reason.GUARD_STOPPED, f"The guardian has stopped deliveries on chain {receiver.chain_id}."
+            )
+        policy = await window.view("GuardedFixedCall", receiver.address, "policy")
+        is_trusted = policy and await window.view(
+            "TrustPolicy", policy, "isTrusted", self.latest.definition_hash
+        )
+        if is_trusted is False:
+            detail = f"The policy {policy} of {where} does not admit version {self.latest.version}."
+            yield Obstacle(Reason.VERSION_NOT_TRUSTED, detail)
+        uses_deposit = receiver.feed is not None or not self._is_source
+        if uses_deposit and (
+            refusal := await self._gas_refusal(receiver.address if receiver.feed else self.deliveries)
+        ):
+            reason = Reason.FEED_UNPAID if receiver.feed else Reason.DELIVERY_UNPAID
+            yield Obstacle(reason, f"Nothing pays for the next call to {where}. {refusal}")
+
+    async def _gas_refusal(self, target: Address) -> str:
+        """Return why the author's gas deposit would not pay. Without a deposit, an aggregator may pay by agreement."""
+        chain, creator = self.window.chain, self.latest.creator
+        deposits = await GasDeposits.of_sponsor(chain, creator)
+        if not (settings := await deposits.target(creator, target)).max_gas:
+            return ""
+        account = await deposits.account(creator)
+        relayer = next(iter(account.relayers), ZERO_ADDRESS)
+        return evaluate_terms(
+            account, settings, relayer, await chain.fees(), self.window.head.timestamp
+        ).refusal
+
+    # ── Consumers ─────────────────────────────────────────────────────────────────────────────────────
+
+    async def delivered_logs(self, receiver: Receiver) -> list[ChainLog]:
+        """Return the deliveries of the service's results to a consumer, oldest first."""
+        logs = await self.window.logs(
+            "Deliveries", self.deliveries, "Delivered", None, None, receiver.address
+        )
+        own = {start.execution for start in self.starts}
+        return [log for log in logs if log.topics[1] in own]
+
+    async def _add_deliveries(self, receiver: Receiver, consumer: Consumer) -> Receiver:
+        logs = await self.delivered_logs(receiver)
+        receiver = replace(receiver, needs_confirmations=not self._is_source and bool(consumer.confirmations))
+        if logs:
+            execution, index = logs[-1].topics[1], PhaseIndex(int.from_bytes(logs[-1].topics[2]))
+            run = next((run for run in self.runs if run.state.execution_id == execution), None)
+            completed = run and run.state.phase(index).completed
+            result = (
+                decode_result(completed.result, run.version.definition.phases[index]).text
+                if run and completed
+                else ""
+            )
+            description = f"delivered to {receiver.address}" + (
+                "" if self._is_source else f" on chain {receiver.chain_id}"
+            )
+            receiver = replace(
+                receiver,
+                last_effect=ServiceEffect(await self.window.time_of(logs[-1].block), description, result),
+            )
+        delivered = {(log.topics[1], int.from_bytes(log.topics[2])) for log in logs}
+        results = [run for run in self.runs if await self._has_result_for(run, receiver)]
+        missing: list[Undelivered] = []
+        for run in sorted(results, key=lambda run: run.completions[receiver.phase], reverse=True):
+            if (run.state.execution_id, receiver.phase) in delivered:
+                break
+            missing.append(Undelivered(run.state.execution_id, run.completions[receiver.phase].at))
+            if len(missing) == 1 and (latest := await self._examine(run, receiver, consumer)) is None:
+                return receiver
+        if not missing or latest is None:
+            return receiver
+        # The oldest missing result decides when the consumer is overdue, so that newer results cannot hide that.
+        is_waiting = latest.awaits_finality and len(missing) == 1
+        return replace(
+            receiver,
+            undelivered=replace(latest, completed_at=missing[-1].completed_at, awaits_finality=is_waiting),
+        )
+
+    async def _has_result_for(self, run: Run, receiver: Receiver) -> bool:
+        if receiver.phase not in run.completions:
+            return False
+        consumer = (
+            None if run.version == self.latest else await self._consumer_of(run.version, receiver.phase)
+        )
+        return run.version == self.latest or (consumer is not None and consumer.account == receiver.address)
+
+    async def _examine(self, run: Run, receiver: Receiver, consumer: Consumer) -> Undelivered | None:
+        """Return why a result is not delivered, or None if the consumer does not need it."""
+        chain, deliveries, end = self.sources.chain, self.sources.deliveries, run.completions[receiver.phase]
+        execution, completed = run.state.execution_id, run.state.phase(receiver.phase).completed
+        missing = Undelivered(execution, end.at)
+        if not self._is_source or deliveries is None or completed is None:
+            final = await last_final_block(chain, consumer.confirmations or 0, (await chain.head()).number)
+            return replace(missing, awaits_finality=end.block > final)
+        number = await deliveries.get_execution_number(execution)
+        arguments = DeliveryArguments(
+            execution, receiver.phase, number, completed.result, run.state.workflow_id
+        )
+        try:
+            outcome = await deliveries.prepare_delivery(
+                arguments, next(iter(await chain.aggregators()), self.latest.creator)
+            )
+        except ChainError as error:
+            if error.reason is not Reason.DELIVERY_UNPAID:
+                raise
+            return replace(missing, refusal=Obstacle(error.reason, error.detail))
+        if not isinstance(outcome, DeliveryRefusal):
+            return missing
+        if outcome.outcome is RefusalOutcome.DELIVERED or outcome.error.startswith(SUPERSEDED_ERRORS):
+            return None
+        text = (
+            f"it reverts with {outcome.error}" if outcome.reason is Reason.CONSUMER_FAILED else outcome.error
+        )
+        return replace(missing, refusal=Obstacle(outcome.reason, text))
+
+    # ── Feeds ─────────────────────────────────────────────────────────────────────────────────────────
+
+    async def update_logs(self, receiver: Receiver) -> tuple[ChainLog, ...]:
+        """Return a feed's events for its stored values, oldest first."""
+        if keyed_plan_of(self.latest.definition.phases[receiver.phase]):
+            return await self.window.logs("KeyedFeed", receiver.address, "PriceFeedUpdate")
+        return await self.window.logs(FEED, receiver.address, "AnswerUpdated")
+
+    async def _add_feed(self, receiver: Receiver) -> Receiver:
+        window, feed, phase = self.window, receiver.address, self.latest.definition.phases[receiver.phase]
+        rule = decode_continuous_metadata(phase.metadata).deliver_when
+        heartbeat_s = 0 if rule is None else min(part.heartbeat_s for part in rule.parts)
+        if keyed_plan_of(phase):
+            values = list(filter(None, map(decode_feed_value, await self.update_logs(receiver))))
+            rejected = filter(
+                None, map(decode_feed_value, await window.logs("KeyedFeed", feed, "PriceRejected"))
+            )
+            stored_at = {value.key: value.time for value in values}
+            is_halted = any(value.time > stored_at.get(value.key, value.time) for value in rejected)
+            price, time = None, max(stored_at.values(), default=0)
+        else:
+            price, time = await window.view(FEED, feed, "stored") or (
+                await window.view(FEED, feed, "latestAnswer"),
+                await window.view(FEED, feed, "latestRound"),
+            )
+            is_halted = not time and bool(await window.view(FEED, feed, "rejectedAt"))
+            if (
+                is_halted
+                and (logs := await self.update_logs(receiver))
+                and (value := decode_feed_value(logs[-1]))
+            ):
+                price, time = value.price, value.time
+        effect = None
+        if time:
+            decimals = await window.view(FEED, feed, "decimals") or 0
+            shown = "" if price is None else format_scaled(price, decimals)
+            effect = ServiceEffect(
+                time, f"updated {feed}" + ("" if self._is_source else f" on chain {receiver.chain_id}"), shown
+            )
+        return replace(receiver, last_effect=effect, feed=FeedFacts(heartbeat_s, is_halted))

@@ -1,0 +1,93 @@
+"""Reads a chain's recent logs once, and afterwards only the new blocks."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges, sparse_search_range_size
+from hourglass.chain.port import Block, Chain, ChainLog
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.records.event_log import REORG_DEPTH
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
+from hourglass.workflow.schedules import DAY_S
+
+MAX_QUERIES = 256
+MAX_LOGS = 10_000
+"""The most logs of one query that are read and kept. The latest ones are kept."""
+MAX_TIMES = 4_096
+
+Query = tuple[Address, tuple[bytes | None, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class _Scan:
+    first: int
+    last: int
+    logs: tuple[ChainLog, ...]
+
+
+@dataclass(slots=True)
+class RecentLogs:
+    """A cache of one chain's logs and block times. Every coroutine may raise ChainError."""
+
+    chain: Chain
+    _scans: BoundedCache[Query, _Scan] = field(default_factory=partial(BoundedCache, MAX_QUERIES))
+    _times: BoundedCache[int, int] = field(default_factory=partial(BoundedCache, MAX_TIMES))
+    _day_starts: BoundedCache[int, BlockNumber] = field(default_factory=partial(BoundedCache, MAX_QUERIES))
+    _size: RangeSize = field(default_factory=sparse_search_range_size)
+
+    async def find(
+        self, emitter: Address, topics: Sequence[bytes | None], first: int, head: Block
+    ) -> tuple[ChainLog, ...]:
+        """Return the matching logs from block `first` on, oldest first. Topics are padded to a word."""
+        query = emitter, tuple(topic and topic.rjust(WORD_BYTES, b"\0") for topic in topics)
+        known, start, kept = self._scans.get(query), first, tuple[ChainLog, ...]()
+        if known is not None and known.first <= first:
+            start = max(first, min(known.last, head.number) - REORG_DEPTH)
+            kept = tuple(log for log in known.logs if first <= log.block < start)
+        found = tuple[ChainLog, ...]()
+        read = partial(self.chain.logs_matching, *query)
+        async for _, logs in read_in_ranges(
+            read, BlockNumber(start), head.number, newest_first=True, size=self._size
+        ):
+            if len(found := (*logs, *found)) >= MAX_LOGS:
+                break
+        found = (*kept, *found)[-MAX_LOGS:]
+        self._scans.put_most_recent(query, _Scan(first, head.number, found))
+        return found
+
+    async def time_of(self, number: int, head: Block) -> int:
+        """Return a block's timestamp."""
+        if (time := self._times.get(number)) is not None:
+            return time
+        if (block := head if number >= head.number else await self.chain.block(BlockNumber(number))) is None:
+            raise ChainError(Reason.STATE_UNAVAILABLE, f"The endpoint does not have block {number}.")
+        if number < head.number - REORG_DEPTH:
+            self._times[number] = block.timestamp
+        return block.timestamp
+
+    async def first_block_of_day(self, day: int, head: Block) -> BlockNumber:
+        """Return the first block of a UTC day that has begun, or of a later day if that day has none."""
+        if (known := self._day_starts.get(day)) is not None:
+            return known
+        low, high = 0, int(head.number)
+        while low < high:
+            block = await self.chain.block(BlockNumber(middle := (low + high) // 2))
+            # Nodes prune the oldest blocks first.
+            low, high = (
+                (middle + 1, high) if block is None or block.timestamp < day * DAY_S else (low, middle)
+            )
+        self._day_starts[day] = BlockNumber(low)
+        return BlockNumber(low)
+
+    async def days_of(self, blocks: Sequence[int], head: Block) -> list[int]:
+        """Return the UTC day of each block in an ascending list. Only the blocks near a change of day are read."""
+        if not blocks:
+            return []
+        first, last = [await self.time_of(block, head) // DAY_S for block in (blocks[0], blocks[-1])]
+        if first == last:
+            return [first] * len(blocks)
+        half = len(blocks) // 2
+        return [*await self.days_of(blocks[:half], head), *await self.days_of(blocks[half:], head)]

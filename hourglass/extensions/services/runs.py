@@ -1,0 +1,93 @@
+"""Finds a service's recent executions. Anyone may start a workflow, so only the author's own executions count."""
+
+from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple
+
+from hourglass.certificate.digests import workflow_id
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError
+from hourglass.extensions.services.facts import PhaseEnd, Run
+from hourglass.extensions.services.sources import Window
+from hourglass.reasons import Reason
+from hourglass.records.event_log import REORG_DEPTH
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.events import PhaseCompleted, WorkflowRegistered
+from hourglass.workflow.execution import ExecutionStatus, IllegalTransitionError, apply_event
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber, ExecutionId
+
+MACHINE = "WorkflowStateMachine"
+MAX_VERSIONS = 4
+"""The most versions whose executions are searched."""
+MAX_RUNS = 12
+"""The most executions whose phases are read."""
+MAX_CACHED_RUNS = 1_024
+
+
+class Start(NamedTuple):
+    """The start of an execution."""
+
+    block: BlockNumber
+    log_index: int
+    execution: ExecutionId
+    version: RegisteredWorkflow
+
+
+async def find_starts(window: Window, latest: RegisteredWorkflow, starters: set[Address]) -> list[Start]:
+    """Return the executions that these accounts started in the window, latest first. Raises ChainError."""
+    chain, starts = window.chain, list[Start]()
+    identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
+    registered = await window.logs(MACHINE, chain.state_machine, "WorkflowRegistered", None, latest.creator)
+    for number in range(latest.version, max(0, latest.version - MAX_VERSIONS), -1):
+        if (version := await chain.workflow(workflow_id(*identity, number))) is None:
+            continue
+        find = partial(
+            window.logs, MACHINE, chain.state_machine, "WorkflowExecutionStarted", None, version.workflow_id
+        )
+        # A query for each starter keeps third parties from crowding the author's executions out of the result.
+        for log in [log for starter in sorted(starters) for log in await find(starter)]:
+            if Address(log.topics[3][-ADDRESS_BYTES:]) in starters:
+                starts.append(Start(log.block, log.log_index, ExecutionId(log.topics[1]), version))
+        if not any(log.topics[1] == version.workflow_id for log in registered):
+            break  # It was already the latest version when the window began.
+    return sorted(starts, key=lambda start: start[:2], reverse=True)
+
+
+@dataclass(slots=True)
+class RunReader:
+    """Reads executions from their events, and keeps those that can no longer change."""
+
+    _ended: BoundedCache[ExecutionId, Run] = field(default_factory=partial(BoundedCache, MAX_CACHED_RUNS))
+
+    async def read(self, window: Window, start: Start) -> Run:
+        """Return an execution's state. Raises ChainError."""
+        if (known := self._ended.get(start.execution)) is not None:
+            return known
+        state, completions, last = None, {}, start.block
+        read = partial(window.chain.execution_events, start.execution)
+        async for _, events in read_in_ranges(
+            read, start.block, window.head.number, size=sparse_search_range_size()
+        ):
+            for logged in events:
+                assert not isinstance(logged.event, WorkflowRegistered)
+                try:
+                    state, last = apply_event(state, logged.event), logged.block
+                except IllegalTransitionError as error:
+                    raise ChainError(
+                        Reason.ENDPOINT_REFUSED, f"The endpoint's events are inconsistent: {error}."
+                    ) from error
+                if isinstance(logged.event, PhaseCompleted):
+                    completions[logged.event.phase_index] = PhaseEnd(last, await window.time_of(last))
+            if state is not None and state.status is not ExecutionStatus.RUNNING:
+                break
+        if state is None:
+            raise ChainError(
+                Reason.UNKNOWN_EXECUTION, f"A reorg removed execution 0x{start.execution.hex()}."
+            )
+        run = Run(
+            state, start.version, await window.time_of(start.block), await window.time_of(last), completions
+        )
+        if state.status is not ExecutionStatus.RUNNING and last < window.head.number - REORG_DEPTH:
+            self._ended[start.execution] = run
+        return run

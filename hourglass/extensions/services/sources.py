@@ -1,0 +1,100 @@
+"""The contracts and nodes from which a service's facts are read."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from hourglass.chain.authorization import Accounts
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import Block, Chain, ChainLog
+from hourglass.chain.tables.acceptance import TableCheck
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.port import Deliveries
+from hourglass.extensions.delivery.contracts.reports_port import Reports
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Schedules
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
+from hourglass.extensions.services.facts import OperatorPresence
+from hourglass.extensions.services.recent_logs import RecentLogs
+from hourglass.records.progress import Progress
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId
+from hourglass.workflow.schedules import DAY_S
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """A destination chain, and its deliveries contract."""
+
+    chain: Chain
+    deliveries: Address
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceSources:
+    """The readers of one network. None of them needs a key. Every callable may raise HourglassError."""
+
+    chain: Chain
+    list_schedules: Callable[[], Awaitable[Sequence[ScheduleOverview]]]
+    """Returns the current overviews of at least the service's creator's schedules."""
+    read_progress: Callable[[Sequence[ExecutionId]], Awaitable[Sequence[Progress]]]
+    """Returns the report of each aggregator that responds."""
+    tables: Mapping[ChainId, TableCheck]
+    schedules: Schedules | None = None
+    renewals: RenewalAccounts | None = None
+    initiators: Accounts | None = None
+    deliveries: Deliveries | None = None
+    reports: Reports | None = None
+    destinations: Mapping[ChainId, Destination] = field(default_factory=dict)
+    read_presence: Callable[[RegisteredWorkflow], Awaitable[OperatorPresence]] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    """The recent blocks of one chain, as of one read. Every coroutine may raise ChainError."""
+
+    cache: RecentLogs
+    head: Block
+    first: BlockNumber
+    since: int
+    """The midnight (UTC) at which the window begins."""
+
+    @classmethod
+    async def open(cls, cache: RecentLogs, days: int) -> "Window":
+        """Return the window of today and this many earlier days."""
+        head = await cache.chain.head()
+        day = max(0, head.timestamp // DAY_S - days)
+        return cls(cache, head, await cache.first_block_of_day(day, head), day * DAY_S)
+
+    @property
+    def chain(self) -> Chain:
+        """The chain."""
+        return self.cache.chain
+
+    async def logs(
+        self, contract: str, emitter: Address, event: str, *topics: bytes | None
+    ) -> tuple[ChainLog, ...]:
+        """Return the logs of one event, oldest first."""
+        wanted = load_contract(contract).event_topic(event), *topics
+        return await self.cache.find(emitter, wanted, self.first, self.head)
+
+    async def time_of(self, block: int) -> int:
+        """Return a block's timestamp."""
+        return await self.cache.time_of(block, self.head)
+
+    async def view(self, contract: str, address: Address, function: str, *arguments: Any) -> Any:
+        """Return a view's value, a tuple if it has several, or None if the contract lacks the view."""
+        abi = load_contract(contract)
+        try:
+            values = abi.decode_result(
+                function, await self.chain.call_latest(address, abi.encode_call(function, *arguments))
+            )
+        except (RevertedError, ValueError):
+            return None
+        return values[0] if len(values) == 1 else values
+
+
+def fields_of(contract: str, log: ChainLog) -> dict[str, Any]:
+    """Return the fields of a log that `Window.logs` has found."""
+    decoded = load_contract(contract).event(list(log.topics), log.data)
+    assert decoded is not None
+    return decoded[1]

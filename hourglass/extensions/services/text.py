@@ -1,0 +1,95 @@
+"""The words in which the command and the console describe a service. The text is not escaped."""
+
+from collections.abc import Iterator
+
+from hourglass.extensions.schedules.contracts.status import format_ether, format_time
+from hourglass.extensions.services.health import ServiceFunds, ServiceHealth, ServiceProblem, ServiceState
+from hourglass.records.result_text import truncate
+from hourglass.workflow.schedules import DAY_S
+
+MAX_PROBLEMS = 5
+MAX_RESULT_CHARS = 60
+PROBLEM_LABELS = {
+    ServiceState.UNHEALTHY: "blocked by",
+    ServiceState.AT_RISK: "at risk",
+    ServiceState.UNKNOWN: "unknown",
+}
+UNITS = ((DAY_S, "days"), (3_600, "hours"), (60, "min"))
+
+
+def describe_state(state: ServiceState) -> str:
+    """Return a state as words."""
+    return state.value.replace("_", " ")
+
+
+def describe_span(seconds: int) -> str:
+    """Return a length of time in the largest unit of which it has at least two."""
+    return next(
+        (f"{seconds // size:,} {unit}" for size, unit in UNITS if seconds >= 2 * size), f"{max(seconds, 0)} s"
+    )
+
+
+def describe_last_check(health: ServiceHealth) -> str:
+    """Return the age of the last check."""
+    if health.last_check is None:
+        return "unknown" if health.state is ServiceState.UNKNOWN else "none"
+    return f"{describe_span(health.as_of - health.last_check)} ago"
+
+
+def describe_last_effect(health: ServiceHealth) -> str:
+    """Return the age of the last effect, with its receiver and result."""
+    if (effect := health.last_effect) is not None:
+        result = f": {truncate(effect.result, MAX_RESULT_CHARS)}" if effect.result else ""
+        return f"{describe_span(health.as_of - effect.at)} ago, {effect.description}{result}"
+    return "unknown" if health.searched_since is None else f"none since {format_time(health.searched_since)}"
+
+
+def describe_problem(problem: ServiceProblem) -> str:
+    """Return a problem with its reason code and remedy."""
+    return f"{problem.detail.rstrip('.')} ({problem.reason.code}). {problem.advice}"
+
+
+def describe_money(health: ServiceHealth) -> list[str]:
+    """Return the total and the time at which the first part runs out, followed by a line for each part."""
+    if not health.funds:
+        return ["unknown" if health.funds is None else "none"]
+    parts = [_describe_funds(funds, health.as_of) for funds in health.funds]
+    if len(parts) == 1:
+        return parts
+    until = min((funds.lasts_until for funds in health.funds if funds.lasts_until is not None), default=None)
+    total = format_ether(sum(funds.wei for funds in health.funds))
+    return [f"{total} in all{_describe_duration(until, health.as_of)}", *parts]
+
+
+def _describe_funds(funds: ServiceFunds, now: int) -> str:
+    place = "locked for executions" if funds.kind == "locked" else f"in the {funds.kind}"
+    shared = " (shared by the account's services)" if funds.is_shared else ""
+    duration = _describe_duration(funds.lasts_until, now)
+    return f"{format_ether(funds.wei)} {place} on chain {funds.chain_id}{shared}{duration}"
+
+
+def _describe_duration(until: int | None, now: int) -> str:
+    if until is None:
+        return ""
+    return (
+        f", enough for about {describe_span(until - now)}" if until > now else ", which is about to run out"
+    )
+
+
+def describe_service(health: ServiceHealth) -> Iterator[tuple[str, str]]:
+    """Yield the labelled lines below a service's name and state. A continued line has an empty label."""
+    if health.version is not None:
+        yield "last check", describe_last_check(health)
+        yield "last effect", describe_last_effect(health)
+    for problem in health.problems[:MAX_PROBLEMS]:
+        yield PROBLEM_LABELS[problem.state], describe_problem(problem)
+    if (more := len(health.problems) - MAX_PROBLEMS) > 0:
+        yield "", f"and {more} more, which `hourglass status --check -o json` lists"
+    if not health.problems:
+        yield (
+            "blocked by",
+            "nothing" if health.state is ServiceState.HEALTHY else "nothing, but no schedule starts it",
+        )
+    if health.version is not None:
+        for number, line in enumerate(describe_money(health)):
+            yield "" if number else "money", line

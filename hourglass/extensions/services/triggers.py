@@ -1,0 +1,85 @@
+"""Reads a service's schedules, and simulates the start that each of them owes."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from hourglass.chain.authorization import Authorization
+from hourglass.extensions.schedules.contracts.overviews import apply_funding, share_balances
+from hourglass.extensions.schedules.contracts.port import Occurrence, ScheduleOverview, StartRejection
+from hourglass.extensions.schedules.contracts.status import PossibleStart
+from hourglass.extensions.schedules.contracts.upstream import check_upstream
+from hourglass.extensions.services.facts import Run, Trigger
+from hourglass.extensions.services.sources import ServiceSources, Window
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import Address
+
+MAX_SCHEDULES = 16
+"""The most schedules of a service that are read, and of the others that share its balance. Active ones come first."""
+
+
+async def read_schedules(sources: ServiceSources, creator: Address, name: str) -> list[ScheduleOverview]:
+    """Return the creator's own schedules for a workflow, with their forecasts. Raises ChainError."""
+    if (schedules := sources.schedules) is None:
+        return []
+    owned = [each for each in await sources.list_schedules() if each.owner == creator]
+    own = [each for each in owned if (each.creator, each.workflow) == (creator, name)]
+    own.reverse()  # Of the deleted schedules, the latest may have started a recent execution.
+    own = sorted(own, key=lambda each: (not each.is_active, not each.balance_wei))[:MAX_SCHEDULES]
+    others = [
+        each
+        for each in owned
+        if each.sponsor and each.is_active and (each.creator, each.workflow) != (creator, name)
+    ]
+    refined = [
+        apply_funding(each, await schedules.read_funding(each)) for each in (*own, *others[:MAX_SCHEDULES])
+    ]
+    return share_balances(refined)[: len(own)]
+
+
+async def read_trigger(
+    sources: ServiceSources,
+    window: Window,
+    latest: RegisteredWorkflow,
+    schedule: ScheduleOverview,
+    runs: Sequence[Run],
+) -> Trigger:
+    """Return a schedule with the outcome of its due start, if it has one. Raises ChainError."""
+    if not schedule.is_active or (schedules := sources.schedules) is None:
+        return Trigger(schedule)
+    deliveries, now = sources.deliveries, window.head.timestamp
+    is_trusted = deliveries is None or await deliveries.is_sponsored_initiator(
+        latest.workflow_id, schedule.schedule
+    )
+    trigger = Trigger(schedule, is_trusted)
+    if (awaits := schedule.awaits) is not None:
+        awaits = replace(awaits, at_least=await schedules.minimum_event_value(schedule.schedule))
+        if not (occurrences := (await schedules.scan_events((awaits,), None)).occurrences):
+            return trigger
+        occurrence = occurrences[-1]
+        authorization = Authorization(sources.chain, sources.initiators)
+        if await check_upstream(authorization, latest.creator, occurrence) is not None:
+            return trigger
+        due = PossibleStart(await window.time_of(occurrence.at), occurrence.at)
+    elif (at := schedule.due_at or schedule.next_at) is not None and at <= now:
+        occurrence, due = Occurrence(schedule.schedule, at), PossibleStart(at)
+    else:
+        return trigger
+    # An endpoint rejects a simulation from an account without ether.
+    sender = next(iter(await sources.chain.aggregators()), schedule.owner)
+    ready = await schedules.prepare_start(occurrence, sender)
+    if isinstance(ready, StartRejection):
+        return trigger if ready.is_over or ready.skip else replace(trigger, due=due, refusal=ready.detail)
+    # An occurrence that waited for an execution, or restarts one, has been possible only since that execution ended.
+    ends = [_end_of(run, now) for run in runs if run.state.initiator == schedule.schedule]
+    return replace(trigger, due=replace(due, since=max((due.since, *ends[:1]))))
+
+
+def _end_of(run: Run, now: int) -> int:
+    """Return the time at which an execution ended or became overdue, or else its latest change."""
+    if run.state.status is not ExecutionStatus.RUNNING:
+        return run.changed_at
+    deadlines = [
+        started.deadline for index in run.state.open_phases if (started := run.state.phase(index).started)
+    ]
+    return max((run.changed_at, *(deadline for deadline in deadlines if deadline < now)))

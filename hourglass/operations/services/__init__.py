@@ -1,0 +1,1 @@
+"""Reads the health of a project's services, and alerts on it."""

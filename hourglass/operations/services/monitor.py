@@ -1,0 +1,98 @@
+"""Finds the services of a project, and reads their health again and again, whatever fails in between."""
+
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.vault_reader import read_events
+from hourglass.chain.transactions.account import load_account
+from hourglass.errors import ConfigError, HourglassError
+from hourglass.extensions.services.facts import ServiceFacts
+from hourglass.extensions.services.health import ServiceHealth
+from hourglass.extensions.services.reader import ServiceReader
+from hourglass.extensions.services.verdict import judge_service
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.project.outlines import Outlines
+from hourglass.operations.services.sources import open_service_reader
+from hourglass.reasons import Reason
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.identifiers import Address
+
+CREATOR_ADVICE = "Pass --creator with the address of the account or Safe that publishes the service."
+
+
+class DeclaredService(NamedTuple):
+    """A workflow's name, and whether its project declares a trigger for it."""
+
+    name: str
+    expects_schedule: bool = False
+
+    @classmethod
+    def of(cls, workflow: Workflow) -> "DeclaredService":
+        """Return the service of a loaded workflow."""
+        return cls(workflow.name, bool(workflow.schedules or workflow.awaited or workflow.awaited_results))
+
+
+def list_declared_services(project: Path) -> list[DeclaredService]:
+    """Return the project's workflows. Their files are executed. Raises ConfigError or DefinitionError."""
+    return [
+        DeclaredService(outline.definition.name, outline.payloads is None or bool(outline.payloads))
+        for outline in Outlines(project).of_project()
+    ]
+
+
+def unknown_health(name: str, creator: Address | None, error: HourglassError) -> ServiceHealth:
+    """Return the verdict on a service of which nothing could be read."""
+    return judge_service(ServiceFacts(name=name, creator=creator, unread=(str(error),)))
+
+
+@dataclass(slots=True)
+class ServiceMonitor:
+    """Reads some services of one creator. It connects at the first read that finds the chain reachable."""
+
+    stack: AsyncExitStack
+    network: NetworkConfig
+    services: Sequence[DeclaredService]
+    creator: Address | None = None
+    """Default: the account of the network file, or without one, the only account that has registered the name."""
+    chain: EvmChain | None = None
+    _reader: ServiceReader | None = field(default=None, init=False)
+
+    async def read(self) -> list[ServiceHealth]:
+        """Return each service's verdict. A failure makes a verdict unknown."""
+        try:
+            if self.creator is None and self.network.key is not None:
+                self.creator = _load_address(self.network)
+            if self.chain is None:
+                self.chain = await self.stack.enter_async_context(self.network.connect(monotonic=True))
+            self.creator = creator = self.creator or await self._find_creator(self.chain)
+            if self._reader is None:
+                self._reader = await self.stack.enter_async_context(
+                    open_service_reader(self.chain, self.network)
+                )
+        except HourglassError as error:
+            return [unknown_health(service.name, self.creator, error) for service in self.services]
+        return [await self._reader.read_health(creator, *service) for service in self.services]
+
+    async def _find_creator(self, chain: EvmChain) -> Address:
+        blocks = await chain.start_block(), (await chain.head()).number
+        events = await read_events(chain, chain.state_machine, chain.machine, "WorkflowRegistered", *blocks)
+        names = {service.name for service in self.services}
+        creators: set[Address] = {
+            event.fields["creator"] for event in events if event.fields["name"] in names
+        }
+        if len(creators) != 1:
+            detail = f"The network file has no `key`, and {len(creators)} accounts have registered this name."
+            raise ConfigError(Reason.UNKNOWN_NAME, f"{detail} {CREATOR_ADVICE}")
+        return creators.pop()
+
+
+def _load_address(network: NetworkConfig) -> Address:
+    assert network.key is not None
+    try:
+        return load_account(network.key).address
+    except ConfigError as error:
+        raise ConfigError(error.reason, f"{error.detail} No key is needed here. {CREATOR_ADVICE}") from error

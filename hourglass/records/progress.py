@@ -1,0 +1,47 @@
+"""The response of an aggregator's `GET /progress`, from which an author learns what the chain does not show.
+
+Ticks and refusals are off-chain. The report is unsigned, so it can mislead a reader but never causes a transaction.
+"""
+
+from typing import Annotated
+
+from pydantic import Field, TypeAdapter, ValidationError
+from typing_extensions import TypedDict
+
+MAX_PROGRESS_EXECUTIONS = 16
+"""The most executions that one request may name."""
+MAX_DETAIL_CHARS = 1_000
+
+
+class PhaseProblem(TypedDict):
+    """One problem of an open phase."""
+
+    reason: str
+    detail: Annotated[str, Field(max_length=MAX_DETAIL_CHARS)]
+    """A sentence without text from authors or operators."""
+
+
+class PhaseProgress(TypedDict):
+    """An open phase attempt."""
+
+    execution: str
+    phase: int
+    checked_s_ago: Annotated[int, Field(ge=0, lt=2**32)] | None
+    """Seconds since a stream's latest certified tick or a condition's latest poll, or None if there has been none."""
+    problems: list[PhaseProblem]
+
+
+class Progress(TypedDict):
+    """An aggregator's report on the open phases of some executions."""
+
+    chain_time: int | None
+    """The timestamp of the latest block that the aggregator has read, or None while it starts."""
+    phases: list[PhaseProgress]
+
+
+def parse_progress(response: object) -> Progress | None:
+    """Return a response as a report, or None if it is something else."""
+    try:
+        return TypeAdapter(Progress).validate_python(response)
+    except ValidationError:
+        return None
