@@ -51,7 +51,7 @@ async def close(
     else:
         _print_closing(closing, dry_run)
     for chain_id, error in closing.failures:
-        print_error(f"Chain {chain_id} is not closed. {error} Run the command again to continue.")
+        print_error(f"Chain {chain_id} is not closed, so run the command again after fixing this. {error}")
     if closing.failures:
         raise typer.Exit(max(exit_code(error) for _, error in closing.failures))
     raise typer.Exit(Exit.PENDING if closing.pending and not dry_run else Exit.FINE)

@@ -36,6 +36,7 @@ class FeePlanner:
     scope: Scope
     _released: list[Lock] = field(default_factory=list)
     """The locks that the plan's own steps refund."""
+    _has_warned_signers: bool = False
 
     async def add_steps(self) -> None:
         """Add the steps, and the money that they leave. Raises ChainError."""
@@ -104,12 +105,21 @@ class FeePlanner:
             if is_first and follows_schedules:
                 # A keeper's execution can end while the owners sign, which must not revert the end of its schedule.
                 start_later_part(self._chain_id, "This part cancels the executions, and returns the money.")
-            if await cancel_if_running(payer, execution) and is_first:
-                add_caveat(self._chain_id, STALE_BATCH)
+            await cancel_if_running(payer, execution)
+            self._warn_signers()
 
         for position, (execution, name) in enumerate(executions.items()):
             text = f"Cancel the running execution 0x{execution.hex()} of {name}."
             self._add(text, partial(cancel, execution, is_first=position == 0))
+
+    async def _refund(self, lock: Lock) -> None:
+        await send_refund(self.scope.payer, lock)
+        self._warn_signers()
+
+    def _warn_signers(self) -> None:
+        if not self._has_warned_signers:
+            add_caveat(self._chain_id, STALE_BATCH)
+        self._has_warned_signers = True
 
     def _cancels(self, lock: Lock) -> bool:
         is_own = lock.initiator in self.scope.initiators
@@ -124,7 +134,7 @@ class FeePlanner:
             money = Money(self._chain_id, lock.vault.address, what, lock.amount, lock.currency)
             if lock.is_due(scope.now):
                 text = f"Refund {what}: {format_total([money])} in the fee vault {lock.vault.address}."
-                self._add(text, partial(send_refund, scope.payer, lock))
+                self._add(text, partial(self._refund, lock))
                 self._released.append(lock)
             elif self._cancels(lock) and not lock.hold_s:
                 self._released.append(lock)
@@ -133,17 +143,22 @@ class FeePlanner:
                 until = lock.due_at or scope.now + lock.hold_s
                 self.plan.pending.append(replace(money, until=until, reason=reason))
             else:
-                view = await scope.payer.chain.execution(lock.execution)
-                until = None if view is None or view.deadline is None else view.deadline + 1
-                reason = f"It returns when the execution ends. Only {lock.initiator} can cancel it."
-                if lock.initiator in scope.buyer_accounts:
-                    if until is not None and until <= scope.now:
-                        await self._plan_insured_cancellation(lock)
-                        continue
-                    reason = "It returns when the execution ends. Cancelling would forfeit its insurance."
-                self.plan.pending.append(replace(money, until=until, reason=reason))
+                await self._plan_running_lock(lock, money)
 
-    async def _plan_insured_cancellation(self, lock: Lock) -> None:
+    async def _plan_running_lock(self, lock: Lock, money: Money) -> None:
+        """Report the lock of an execution that must end by itself."""
+        view = await self.scope.payer.chain.execution(lock.execution)
+        until = None if view is None or view.deadline is None else view.deadline + 1
+        if lock.initiator not in self.scope.buyer_accounts:
+            reason = f"It returns when the execution ends. Only {lock.initiator} can cancel it."
+            self.plan.pending.append(replace(money, reason=reason))
+        elif until is None or until > self.scope.now:
+            reason = "It returns when the execution ends. Cancelling would forfeit its insurance."
+            self.plan.pending.append(replace(money, until=until, reason=reason))
+        else:
+            self._plan_insured_cancellation(lock)
+
+    def _plan_insured_cancellation(self, lock: Lock) -> None:
         """Cancel an insured execution that has missed its deadline. An earlier step has settled its insurance."""
         payer = self.scope.payer
 

@@ -48,6 +48,10 @@ async def close_workflows(
     former: list[str] = []
     if is_project := not names:
         names = [workflow.name for workflow in load_workflows(folder or payer.project or require_project())]
+        if not names:
+            raise invalid_config_error(
+                "The project has no workflow with phases: name the workflows to close."
+            )
         former = await _find_former(payer, names)
     async with AsyncExitStack() as stack:
         run = _Run(payer, stack, dry_run, list(dict.fromkeys(names)), former)

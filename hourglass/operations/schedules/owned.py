@@ -24,7 +24,7 @@ class OwnedAccount:
     @property
     def workflow(self) -> tuple[Address, str] | None:
         """The creator and the name of a schedule's workflow."""
-        return self.overview and (self.overview.creator, self.overview.workflow)
+        return None if self.overview is None else (self.overview.creator, self.overview.workflow)
 
     @property
     def label(self) -> str:
