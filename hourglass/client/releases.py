@@ -28,12 +28,13 @@ class Rollout:
     Attributes:
         digest: The release's digest, as 0x and 64 hex digits.
         project: The label that groups the project's releases.
-        registrations: Each workflow's version that runs the release, by workflow name. Empty only if the client did
-            not wait, and a quorum or a trust policy is not ready yet.
+        registrations: Each workflow's version that runs the release, by workflow name. Empty in a dry run, or if the
+            client did not wait and a quorum or a trust policy is not ready yet.
         schedules: The addresses of the declared schedules, if `deposit` or `funding.schedules` was given.
         remaining: Sentences that say what is left to do, such as an execution that continues on its old version.
             Empty if the rollout is complete.
         feeds: The address of each feed that `hourglass.yaml` declares and that exists, by name and chain ID.
+        plan: The chain ID and the description of each step that `publish` planned. Empty if nothing differed.
     """
 
     digest: str
@@ -42,6 +43,7 @@ class Rollout:
     schedules: tuple[str, ...]
     remaining: tuple[str, ...]
     feeds: Mapping[tuple[str, int], str] = field(default_factory=dict)
+    plan: tuple[tuple[int, str], ...] = ()
 
 
 class ReleaseMethods(ABC):
@@ -67,6 +69,7 @@ class ReleaseMethods(ABC):
         skip_policies: bool = False,
         trigger_sources: Sequence[str] | None = None,
         max_fee: str | None = None,
+        dry_run: bool = False,
     ) -> Rollout:
         """Publish a project's code to operators and switch its workflows to it, like `hourglass release publish`.
 
@@ -75,7 +78,9 @@ class ReleaseMethods(ABC):
         gap. The creator's executions that are still watching, with `watch` or `until`, are cancelled and restarted on
         them. After an error or an interruption, call the method again to resume.
 
-        The `feeds` and `funding` of `hourglass.yaml` are applied without a prompt, including their deposits.
+        The plan is applied without a prompt. It pays the deposits of `feeds` and `funding` in `hourglass.yaml`,
+        replaces the schedules of edited triggers, and stops removed triggers and workflows. To read it first, pass
+        `dry_run`.
 
         The project's files are executed in this process, as they are on disk now. The bundle becomes public, and is
         uploaded even inside `as_safe`. The client must come from `from_network`.
@@ -86,7 +91,7 @@ class ReleaseMethods(ABC):
             renewal_deposit: With `deposit`: if streams get new schedules, also add this much ether, in total, to the
                 creator's renewal account.
             project: The label that groups the project's releases. Defaults to the label of the workflows' current
-                release, or else the first workflow's name.
+                release, or else the first workflow's name. Workflows of this label that the project lacks are stopped.
             mirrors: Up to four HTTPS URLs at which you host the bundle.
             wait: Wait for a quorum and for trust policies. If False, and always inside `as_safe`, register only if
                 both are ready, and otherwise return a rollout without registrations.
@@ -97,6 +102,7 @@ class ReleaseMethods(ABC):
             trigger_sources: Addresses that may trigger CONDITIONAL phases. By default, each workflow keeps those of
                 its latest version.
             max_fee: The maximum fee of each registration and each restarted execution, in ether or whole tokens.
+            dry_run: Return the plan in `Rollout.plan`, and send and upload nothing.
 
         Returns:
             The release's digest, and the versions and schedules that run it.
@@ -131,6 +137,7 @@ class ReleaseMethods(ABC):
             deposit=deposit,
             renewal_deposit=renewal_deposit,
             isolates_imports=True,
+            dry_run=dry_run,
         )
         return _finish(switch, options, payer.progress)
 
@@ -223,4 +230,7 @@ def _finish(switch: "Switch", options: "SwitchOptions", progress: Progress) -> R
         progress.note(text)
     schedules = tuple(str(schedule.address) for schedule in switch.schedules)
     feeds = {(feed.name, feed.chain_id): str(feed.address) for feed in switch.declared.feeds}
-    return Rollout(digest, switch.project, dict(switch.registrations), schedules, tuple(remaining), feeds)
+    plan = tuple((step.chain_id, step.description) for step in switch.declared.steps)
+    return Rollout(
+        digest, switch.project, dict(switch.registrations), schedules, tuple(remaining), feeds, plan
+    )

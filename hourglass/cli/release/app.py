@@ -1,6 +1,7 @@
 """The commands of `hourglass release`. Each imports its implementation lazily, to keep `--help` fast."""
 
 import logging
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -12,6 +13,7 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.release.close import close
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -123,7 +125,7 @@ async def publish(
         str | None,
         typer.Option(
             help="The label that groups this project's releases. Default: the label of the workflows' current "
-            "release, or else the first workflow's name."
+            "release, or else the first workflow's name. Workflows of this label that the project lacks are stopped."
         ),
     ] = None,
     deposit: Annotated[
@@ -146,10 +148,16 @@ async def publish(
     skip_policies: SkipPoliciesOption = False,
     trigger_source: TriggerSourcesOption = None,
     max_fee: MaxFeeOption = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Print the plan, and send and upload nothing.")
+    ] = False,
     yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
     """Publish the project's code to operators, and switch its workflows to it once a stake quorum is ready.
+
+    The command first shows every difference between the project and the chains, and asks for confirmation. Without a
+    terminal it needs --yes, unless the project has no `feeds` or `funding` and the plan ends no schedule or workflow.
 
     The command builds the bundle, uploads it to the bus and announces it on-chain. Once enough operators are ready for
     every phase, it registers each workflow's next version. Schedules then run the new version, and running streams move
@@ -159,9 +167,9 @@ async def publish(
     If consumers have trust policies, the new definitions are proposed to them on every chain, and registered only after
     the policies' delays. The command says when they end, and exits at once if that is later than --timeout.
 
-    If hourglass.yaml declares `feeds` or `funding`, the command first shows what they lack on each chain and asks for
-    confirmation. After the registration, it deploys, connects and funds them. It pays each deposit only once, and
-    says how long the deposit lasts and how many actions a day the budget allows.
+    After the registration, it deploys, connects and funds the `feeds` and `funding` of hourglass.yaml. It pays each
+    deposit only once, and says how long the deposit lasts and how many actions a day the budget allows. It replaces the
+    schedule of an edited trigger, stops removed triggers and workflows, and returns their deposits.
 
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
     wait times out, and with 1 if the replacement of an execution cannot start.
@@ -174,6 +182,10 @@ async def publish(
         require_project(),
         _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee),
     )
+
+    def confirm(is_routine: bool) -> None:
+        require_consent("Publish, and apply this plan?", yes or (is_routine and not sys.stdin.isatty()))
+
     switch = await publish_project(
         await context.payer(),
         folder,
@@ -182,7 +194,8 @@ async def publish(
         mirrors=mirror or (),
         deposit=deposit,
         renewal_deposit=renewal_deposit,
-        confirm=lambda: require_consent("Publish, and apply this plan?", yes),
+        confirm=confirm,
+        dry_run=dry_run,
     )
     show_switch(switch, output)
     raise typer.Exit(switch_exit_code(switch, options))
@@ -219,6 +232,9 @@ async def rollback(
     switch = await roll_back(await context.payer(), digest, project, options)
     show_switch(switch, output)
     raise typer.Exit(switch_exit_code(switch, options))
+
+
+app.command()(close)
 
 
 @app.command()

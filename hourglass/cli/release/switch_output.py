@@ -26,6 +26,8 @@ def show_switch(switch: Switch, output: Format) -> None:
     fields: dict[str, Any] = {"project": switch.project, "digest": f"0x{switch.digest.hex()}"}
     if output is Format.json:
         typer.echo(json.dumps(fields | _json_fields(switch), indent=2))
+    elif switch.is_dry_run:
+        show_record(output, fields | {"planned steps": len(switch.declared.steps)})
     else:
         versions = ", ".join(
             f"{name} version {registration.version}{'' if registration.is_new else ' (unchanged)'}"
@@ -63,6 +65,7 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
     ]
     return {
         "registered": bool(switch.registrations),
+        "dry run": switch.is_dry_run,
         "readiness": None if switch.readiness is None else switch.readiness.as_json(),
         "proposals": [proposal.as_json() for proposal in switch.proposals],
         "workflows": workflows,

@@ -48,6 +48,10 @@ class BalancePlanner:
         self._has_schedules |= is_schedule
         self._adds_a_schedule |= is_schedule
 
+    async def add_ending(self, address: Address) -> None:
+        """Take into account a schedule that the plan ends. Its sponsorship shows that the deposit was paid."""
+        self._sponsors_a_schedule |= await self.vault.sponsors(self.payer.address, address)
+
     async def add_existing(
         self, label: str, address: Address, balance_wei: int, has_ended: bool, is_schedule: bool = True
     ) -> bool:

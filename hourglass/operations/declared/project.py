@@ -1,6 +1,6 @@
-"""Plans all of a project's declarations, gets consent, and applies them."""
+"""Plans the difference between a project and the chains, gets consent, and applies it."""
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,7 +10,8 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError, ConfigError
-from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
+from hourglass.operations.closing.stopping import plan_stop
+from hourglass.operations.consumer_changes import find_consumer_changes
 from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.declared.balance import BalancePlanner, plan_delivery_credit
 from hourglass.operations.declared.connected import (
@@ -23,6 +24,8 @@ from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
 from hourglass.operations.declared.needs import find_deliveries, read_needs
 from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.replacing import ReplacementPlanner
+from hourglass.operations.declared.requested import RequestedDeposits, plan_requested_schedules
 from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
 from hourglass.operations.declared.split import (
     Needs,
@@ -31,6 +34,7 @@ from hourglass.operations.declared.split import (
     has_own_deposit,
     split_funding,
 )
+from hourglass.operations.declared.triggers import read_trigger_changes
 from hourglass.operations.feeds.site import Site, open_site
 from hourglass.operations.pay.delivery_gas import explain_unpaid_deliveries
 from hourglass.operations.payer import Payer
@@ -39,6 +43,7 @@ from hourglass.operations.project.funding_settings import Budget, FundingConfig
 from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.review.forecast import Service
 from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
+from hourglass.operations.safe_mode import is_for_safe, start_later_part
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE
@@ -48,13 +53,19 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 
-Confirm = Callable[[], None]
-"""Called after a plan with steps has been reported, and before anything is sent. It raises an exception to decline."""
+Confirm = Callable[[bool], None]
+"""Called after a plan with steps has been reported, and before anything is sent. It raises an exception to decline.
+
+The argument is True if the project has no `feeds` or `funding` and the plan only switches to the release. Scripts have
+always published such plans without `--yes`.
+"""
+PlanSwitch = Callable[[Sequence[WorkflowDefinition], Plan], Awaitable[None]]
+"""Adds the steps of the switch to these definitions to a plan that has all other steps."""
 
 
 @dataclass(slots=True)
 class Declarations:
-    """The `feeds` and `funding` of a project that is being published."""
+    """The workflows, triggers, `feeds` and `funding` of a project that is being published."""
 
     payer: Payer
     folder: Path
@@ -67,22 +78,30 @@ class Declarations:
     """Leave out the declarations for an unreachable destination chain. Its feeds stay connected."""
     own_deposits: Mapping[str, int] = field(default_factory=dict)
     """The wei that options give to the `schedules` or `renewals` of a project with `funding.deposit`."""
+    requested: RequestedDeposits | None = None
+    """The same options in a project without `funding.deposit`."""
+    removed: Sequence[str] = ()
+    """The workflows that the project no longer lists."""
     _confirmed: set[tuple[int, str]] = field(default_factory=set)
     _noted: set[str] = field(default_factory=set)
     _lacked_funds: bool = False
     _has_shown_forecast: bool = False
+    _has_sections: bool = False
 
-    async def review(self) -> tuple[Plan, list[WorkflowDefinition]]:
+    async def review(self, plan_switch: PlanSwitch | None = None) -> tuple[Plan, list[WorkflowDefinition]]:
         """Report the plan and get consent. Return it with the definitions to register, which name the existing feeds.
 
         Sends nothing. Raises ConfigError if a declaration cannot be applied, and ChainError.
         """
         async with self._open_plan() as (plan, feeds, sites):
+            definitions = [with_feeds(definition, feeds) for definition in self.definitions]
+            if plan_switch is not None:
+                await plan_switch(definitions, plan)
             shortfalls = await _find_shortfalls(plan, sites)
             self._lacked_funds = bool(shortfalls)
             plan.notes += [f"! {text}" for text in shortfalls]
             self._report(plan)
-        return plan, [with_feeds(definition, feeds) for definition in self.definitions]
+        return plan, definitions
 
     async def require_funds(self) -> None:
         """Raise ConfigError if the creator still cannot pay the deposits. Call this before the registration.
@@ -98,13 +117,16 @@ class Declarations:
         """Take the missing steps, once the release is registered. Raises ConfigError or ChainError.
 
         The plan is made again, because the wait for operators can take days. A step that is new needs new consent.
+        For a Safe, `batch_cancelling_steps` must follow.
         """
         async with self._open_plan() as (plan, _, sites):
             await _require_deposits(plan, sites)
             self._report(plan)
             with self.payer.progress.resumable():
+                for repair in plan.repairs:
+                    await repair()
                 for step in plan.steps:
-                    if step.apply is not None:
+                    if step.apply is not None and not (step.cancels and is_for_safe()):
                         await step.apply()
         return plan
 
@@ -118,7 +140,7 @@ class Declarations:
         for line in (*(plan.lines() if is_new else ()), *notes):
             self.payer.progress.note(line)
         if is_new and self.confirm is not None:
-            self.confirm()
+            self.confirm(not self._has_sections and all(step.is_routine for step in plan.steps))
         self._confirmed |= steps
         self._noted.update(notes)
 
@@ -154,14 +176,16 @@ class Declarations:
                         f"! The feeds and the funding on chain {chain_id} were neither checked nor applied. Run this "
                         f"command again once that chain is reachable. {error.detail}"
                     )
-            if feeds or project.funding.model_fields_set:
-                versions = [await self._version_of(with_feeds(each, feeds)) for each in self.definitions]
-                await self._plan_feeds(plan, project, feeds, versions, sites)
-                await self._plan_funding(plan, project, feeds, versions, sites)
-            else:
-                # The last feed may have been removed. A project without declarations is never asked for consent.
-                for definition in self.definitions:
-                    await warn_about_consumer_changes(self.payer, definition)
+            self._has_sections = bool(feeds or project.funding.model_fields_set)
+            versions = [await self._version_of(with_feeds(each, feeds)) for each in self.definitions]
+            await self._plan_feeds(plan, project, feeds, versions, sites)
+            await self._plan_starts(plan, project, feeds, versions, sites)
+            for name in self.removed:
+                if steps := await plan_stop(payer, name):
+                    plan.steps += steps
+                    plan.notes.append(
+                        f"! The workflow {name} is no longer in the project, so the plan stops it."
+                    )
             yield plan, feeds, sites
 
     def _destinations(self, project: ProjectConfig, feeds: Sequence[DeclaredFeed]) -> list[int]:
@@ -231,7 +255,35 @@ class Declarations:
                     users
                 )
             for chain_id, text in await find_consumer_changes(self.payer, version.definition):
-                plan.steps.append(Step(chain_id, text, None))
+                plan.steps.append(Step(chain_id, text, None, is_routine=True))
+
+    async def _plan_starts(
+        self,
+        plan: Plan,
+        project: ProjectConfig,
+        feeds: Sequence[DeclaredFeed],
+        versions: Sequence[RegisteredWorkflow],
+        sites: Mapping[int, Site],
+    ) -> None:
+        """Plan the funding and the new schedules, between the holds on the old schedules and their end."""
+        if self.payer.network.chain.schedules is None and self.requested is None:
+            await self._plan_funding(plan, project, feeds, versions, sites)
+            return
+        account = await open_schedule_account(self.payer)
+        starts = {workflow.name: WorkflowStartRules.from_workflow(workflow) for workflow in self.workflows}
+        by_name = {version.definition.name: version for version in versions}
+        is_funded = project.funding.schedules is not None or project.funding.deposit is not None
+        changes = await read_trigger_changes(
+            account, starts, self.removed, reuses_idle=self.requested is None
+        )
+        replacements = ReplacementPlanner(
+            plan, account, changes, by_name, is_funded or self.requested is not None, starts_streams=is_funded
+        )
+        await replacements.add_first_steps()
+        await self._plan_funding(plan, project, feeds, versions, sites)
+        if self.requested is not None:
+            await plan_requested_schedules(plan, account, self.requested, starts, by_name, changes.rules)
+        await replacements.add_last_steps()
 
     def _with_own_deposits(self, funding: FundingConfig) -> FundingConfig:
         accounts = {
@@ -248,6 +300,8 @@ class Declarations:
         versions: Sequence[RegisteredWorkflow],
         sites: Mapping[int, Site],
     ) -> None:
+        if not self._has_sections:
+            return
         payer, funding = self.payer, self._with_own_deposits(project.funding)
         needs = Needs()
         if funding.deposit is not None:
@@ -269,6 +323,8 @@ class Declarations:
         await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
         if split.balance is not None and vault is not None and review is not None:
             balance = BalancePlanner(plan, payer, vault, split.balance)
+            for schedule in plan.ending:
+                await balance.add_ending(schedule)
             await self._plan_schedules(plan, split, feeds, versions, balance)
             await balance.add_steps(deliveries, review, split.sponsors_schedules)
             return
@@ -368,6 +424,18 @@ class Declarations:
                 plan.notes.append(
                     f"{name} declares no schedule, so its feeds get values only after `hourglass workflow execute`."
                 )
+
+
+async def batch_cancelling_steps(payer: Payer, plan: Plan) -> None:
+    """End a Safe's batch with a separate transaction for the steps that cancel executions. Raises ChainError."""
+    if is_for_safe() and (steps := [step.apply for step in plan.steps if step.cancels and step.apply]):
+        start_later_part(
+            payer.chain.chain_id,
+            "This part cancels executions that the project no longer declares. Execute it right after the earlier "
+            "parts. If an execution has ended by then, reject this part and run the command again.",
+        )
+        for apply in steps:
+            await apply()
 
 
 async def _require_deposits(plan: Plan, sites: Mapping[int, Site]) -> None:

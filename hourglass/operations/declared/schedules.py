@@ -1,6 +1,6 @@
 """Plans the renewal account, the schedules that workflows declare, and the first execution of their streams."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.chain.fees.tokens import ETHER
@@ -14,6 +14,7 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Spen
 from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.operations.declared.balance import BalancePlanner
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
+from hourglass.operations.declared.triggers import describe_payload, single_rules
 from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies
@@ -33,6 +34,7 @@ from hourglass.operations.schedules.funding import (
     find_token_shortfall,
     quote_ether_fee,
 )
+from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
 from hourglass.operations.schedules.sponsoring import (
     NO_DAILY_LIMIT,
@@ -62,10 +64,6 @@ def _describe(limits: SpendingLimits) -> str:
 
 def _describe_deposit(wei: int, balance: BalancePlanner | None) -> str:
     return f" with {ETHER.format_amount(wei)}" if balance is None else ""
-
-
-def _describe_payload(payload: bytes) -> str:
-    return f"the payload 0x{payload.hex()}" if payload else "an empty payload"
 
 
 def _plan_limits(
@@ -101,7 +99,7 @@ async def plan_renewals(
         plan.notes.append("! `funding.renewals` is not applied, because no workflow has only streams.")
         return
     renewals = require_renewals(payer.chain, payer.network)
-    if account := await renewals.account_of(payer.address):
+    if (account := await renewals.account_of(payer.address)) and not is_closed(account.limits):
         label, address, becomes_sponsored = "the renewal account", account.address, False
         if balance is None:
             command = "hourglass schedule renewals --deposit ETHER"
@@ -124,9 +122,13 @@ async def plan_renewals(
         nonlocal new_address
         # The plan did not see a creation that an interrupted run left pending.
         await payer.sender.finish_previous_run()
-        created = await renewals.account_of(payer.address) or await fund_renewals(
-            payer, budget.deposit, per_day_wei=limits.per_day_wei, max_gas_price_wei=limits.max_gas_price_wei
-        )
+        created = await renewals.account_of(payer.address)
+        if created is None or is_closed(created.limits):
+            # A closed account gets its deposit before its limits, so it may hold what an interrupted run has paid.
+            wei = max(0, budget.deposit - (0 if created is None else created.balance_wei))
+            created = await fund_renewals(
+                payer, wei, per_day_wei=limits.per_day_wei, max_gas_price_wei=limits.max_gas_price_wei
+            )
         new_address = created.address
         for version in streams:
             await allow_in_policies(payer, version, created.address)
@@ -134,7 +136,8 @@ async def plan_renewals(
     if balance is not None:
         balance.add_new("the renewal account", lambda: new_address, is_schedule=False)
     deposit = _describe_deposit(budget.deposit, balance)
-    text = f"Create the renewal account{deposit}, once. It may pay {_describe(limits)}."
+    verb = "Create" if account is None else "Reopen"
+    text = f"{verb} the renewal account{deposit}, once. It may pay {_describe(limits)}."
     plan.steps.append(Step(payer.chain.chain_id, text, create, budget.deposit))
     if token := await find_fee_token(payer.chain):
         plan.notes.append(
@@ -169,15 +172,15 @@ class SchedulePlanner:
             vault=None if balance is None else balance.vault,
         )
         owned, payloads = await creator.reusable_schedules(), set[bytes]()
-        undeclared = list(owned)
-        for label, rule in _single_rules(starts):
+        undeclared = [each for each in owned if each.schedule not in self.plan.ending]
+        for label, rule in single_rules(starts):
             found = [overview for overview in owned if not await creator.count_missing(rule, [overview])]
             # Of several schedules with one payload, only the first starts the stream.
             timed = next((each for each in rule.times if each.payload not in payloads), None)
             payloads.update(each.payload for each in rule.times)
             await self._plan_schedule(creator, label, rule, found[0] if found else None, timed)
             undeclared = [each for each in undeclared if each not in found[:1]]
-        # A schedule of an earlier release of the project runs until it is deleted, and a rollback may need it.
+        # A schedule that was made by hand runs until it is deleted.
         for overview in undeclared:
             if balance is not None and (
                 is_meant_for_sponsorship(overview.limits)
@@ -229,7 +232,7 @@ class SchedulePlanner:
             plan.steps.append(Step(chain_id, f"Trust the schedule {address} to start {name}.", create))
         if self.balance is not None:
             if timed is not None and await self._needs_first_start(timed, existing):
-                text = f"Start the stream of {name} with {_describe_payload(timed.payload)}, once. The balance pays."
+                text = f"Start the stream of {name} with {describe_payload(timed.payload)}, once. The balance pays."
                 self.balance.later.append(Step(chain_id, text, start))
             return
         await self._note_low_limits(creator, rule, existing)
@@ -244,7 +247,7 @@ class SchedulePlanner:
         elif shortfall := await self._explain_missing_ether(timed, existing):
             plan.notes.append(f"! The stream of {name} is not started, because {shortfall}.")
         else:
-            payload = _describe_payload(timed.payload)
+            payload = describe_payload(timed.payload)
             text = f"Start the stream of {name} with {payload}, once. Its schedule pays the fee."
             plan.steps.append(Step(chain_id, text, start))
 
@@ -400,16 +403,3 @@ class SchedulePlanner:
 async def _add_to_balance(balance: BalancePlanner, overview: ScheduleOverview) -> bool:
     has_ended = not is_active(replace(overview, is_paused=False))
     return await balance.add_existing("the schedule", overview.schedule, overview.balance_wei, has_ended)
-
-
-def _single_rules(starts: WorkflowStartRules) -> Iterator[tuple[str, WorkflowStartRules]]:
-    """Yield each distinct rule with its description."""
-    for timed in dict.fromkeys(starts.times):
-        label = (
-            f"every {timed.when}, {_describe_payload(timed.payload)}, overlap {timed.overlap.name.lower()}"
-        )
-        yield label, WorkflowStartRules((timed,))
-    for event in dict.fromkeys(starts.events):
-        yield f"for events of {event.emitter}", WorkflowStartRules((), (event,))
-    for result in dict.fromkeys(starts.results):
-        yield f"after {result.workflow}: {result.phase}", WorkflowStartRules((), (), (result,))

@@ -6,9 +6,9 @@ second replacement.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from hourglass.chain.fees.vault import FeeVault
@@ -22,8 +22,10 @@ from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.network_config import read_access_token
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import explain_lost_starter
+from hourglass.operations.releases.successors import find_successor
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.operations.safe_mode import is_simulated, start_later_part
+from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.starting import start
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
@@ -75,6 +77,8 @@ class StreamMover:
     payer: Payer
     latest: RegisteredWorkflow
     max_fee: str | None = None
+    skipped: Collection[ExecutionId] = ()
+    """The streams that the command cancels without a replacement."""
 
     async def start_replacements(self) -> tuple[list[Handover], list[Replacement]]:
         """Start the missing replacements. Returns the streams that cannot move, and those that have a replacement."""
@@ -112,6 +116,16 @@ class StreamMover:
         """Return the running streams that the registration of another version would affect."""
         return [stream async for stream in self._running_streams(even_if_all_latest=True)]
 
+    async def list_movable(self, upcoming: RegisteredWorkflow | None) -> list[RunningStream]:
+        """Return the streams that would get a replacement on `upcoming`, or else on the latest version."""
+        target = self if upcoming is None else replace(self, latest=upcoming)
+        return [
+            stream
+            async for stream in self._running_streams(even_if_all_latest=upcoming is not None)
+            if (upcoming is not None or stream.version.version != self.latest.version)
+            and not target._reason_to_keep(stream)
+        ]
+
     async def is_serving(self, payload: bytes) -> bool:
         """Return True if an execution with this payload runs, or waits for its alarm, on a recent version."""
         chain = self.payer.chain
@@ -138,6 +152,8 @@ class StreamMover:
             return
         starters: dict[Address, Starter | None] = {}
         async for _, event in recent_starts(chain, versions.values(), self.payer.progress):
+            if event.execution_id in self.skipped:
+                continue
             if event.initiator not in starters:
                 starters[event.initiator] = await self._classify(event.initiator)
             if (starter := starters[event.initiator]) and await is_running(chain, event.execution_id):
@@ -190,14 +206,17 @@ class StreamMover:
         return ""
 
     async def _choose_starter(self, stream: RunningStream) -> Address:
-        """Return the account that starts a stream's replacement: its schedule, or the creator."""
+        """Return the starter of a stream's replacement: its schedule, that schedule's successor, or the creator."""
         payer, old = self.payer, stream.start
         is_scheduled = stream.starter == "timed schedule"
         schedules = await open_schedules(payer.chain, payer.network.chain) if is_scheduled else None
-        # A replacement outlasts the old execution, so a skipping or waiting schedule could lose an occurrence to it.
-        if schedules is None or not await schedules.allows_overlaps(old.initiator):
+        if schedules is None:
             return payer.address
-        return old.initiator
+        schedule: Address | None = old.initiator
+        if is_closed(await schedules.limits(old.initiator)):
+            schedule = await find_successor(schedules, await schedules.view(old.initiator))
+        # A replacement outlasts the old execution, so a skipping or waiting schedule could lose an occurrence to it.
+        return schedule if schedule and await schedules.allows_overlaps(schedule) else payer.address
 
     async def _start_replacement(self, old: WorkflowExecutionStarted, starter: Address) -> ExecutionId:
         payer = self.payer
@@ -207,10 +226,10 @@ class StreamMover:
             )
         if self.max_fee is not None and (vault := await FeeVault.find(payer.chain)) is not None:
             phases = len(self.latest.definition.phases)
-            price = await vault.quote(self.latest.workflow_id, old.initiator, old.payload, phases)
+            price = await vault.quote(self.latest.workflow_id, starter, old.payload, phases)
             await check_fee_limit(payer.chain, price, self.max_fee)
         # Through the schedule, so that its deposit pays and its overlap policy sees the new execution.
-        receipt = await payer.send(EvmSchedules.build_owner_call(old.initiator, "startNow"))
+        receipt = await payer.send(EvmSchedules.build_owner_call(starter, "startNow"))
         events = (logged.event for logged in receipt.events)
         return next(event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
 
@@ -244,7 +263,11 @@ class StreamMover:
 
 
 async def hand_over_streams(
-    payer: Payer, versions: Sequence[RegisteredWorkflow], max_fee: str | None, timeout_s: float
+    payer: Payer,
+    versions: Sequence[RegisteredWorkflow],
+    max_fee: str | None,
+    timeout_s: float,
+    skipped: Collection[ExecutionId] = (),
 ) -> list[Handover]:
     """Replace the running streams of these workflows' earlier versions. Raises ChainError.
 
@@ -255,7 +278,7 @@ async def hand_over_streams(
     outcomes: list[Handover] = []
     moving: list[tuple[StreamMover, list[Replacement]]] = []
     for latest in versions:
-        mover = StreamMover(payer, latest, max_fee)
+        mover = StreamMover(payer, latest, max_fee, skipped)
         unmoved, replacements = await mover.start_replacements()
         outcomes += unmoved
         if replacements:

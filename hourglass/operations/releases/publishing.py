@@ -6,6 +6,8 @@ import re
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -24,7 +26,9 @@ from hourglass.errors import BusError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.operations.aggregator_features import check_aggregators
-from hourglass.operations.declared.project import Confirm, Declarations
+from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.project import Confirm, Declarations, batch_cancelling_steps
+from hourglass.operations.declared.requested import RequestedDeposits
 from hourglass.operations.declared.split import has_own_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
@@ -32,17 +36,14 @@ from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases.building import build_project
 from hourglass.operations.releases.checking import check_bundle
 from hourglass.operations.releases.handover import batch_cancellations
-from hourglass.operations.releases.history import require_releases, short_digest
+from hourglass.operations.releases.history import read_history, require_releases, short_digest
+from hourglass.operations.releases.removed import find_removed_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
+from hourglass.operations.releases.switch_plan import plan_switch, routine_step
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
-from hourglass.operations.releases.waiting import announce_restarts
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
-from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import (
-    ScheduleCreator,
-    WorkflowStartRules,
-    note_daily_limits,
     parse_limits,
 )
 from hourglass.operations.schedules.renewals import require_renewals
@@ -70,6 +71,7 @@ async def publish_project(
     renewal_deposit: str | None = None,
     isolates_imports: bool = False,
     confirm: Confirm | None = None,
+    dry_run: bool = False,
 ) -> Switch:
     """Publish the project in this folder. Steps that an earlier run completed are skipped.
 
@@ -83,7 +85,8 @@ async def publish_project(
         deposit: The ether for each schedule that the workflows declare, or None to create no schedules.
         renewal_deposit: The ether for the renewal account, which is paid once, with a stream's new schedule.
         isolates_imports: Load the project's files again. A process that may have imported them earlier needs this.
-        confirm: Gets consent to the plan for the project's `feeds` and `funding`. With None, the plan is only reported.
+        confirm: Gets consent to the plan. With None, the plan is reported and applied.
+        dry_run: Report and return the plan, and send and upload nothing.
 
     Raises:
         ConfigError: An option or setting is invalid, the state machine would reject a workflow, or a scheduled stream
@@ -96,7 +99,6 @@ async def publish_project(
     payer = replace(payer, project=folder)
     check_mirrors(mirrors)
     funding = load_project(folder).funding
-    declares_schedules = funding.schedules is not None or funding.deposit is not None
     if has_own_deposit(funding.schedules) and deposit is not None:
         raise invalid_config_error(
             "hourglass.yaml has `funding.schedules`, which replaces --deposit: remove one of them."
@@ -119,9 +121,8 @@ async def publish_project(
         )
     # Operators report whether an announced release loads.
     await check_bundle(folder, bundle, payer.progress, payer.chain.chain_id, loads=known is None)
-    if project is None:
-        project = await _current_label(payer, workflows, announced)
-    switch = Switch(known.project if known else project_label(project, workflows[0].name), bundle.digest)
+    label = await _current_label(payer, workflows, announced) if project is None else project
+    switch = Switch(known.project if known else project_label(label, workflows[0].name), bundle.digest)
     payer.progress.note(
         f"Release {short_digest(bundle.digest)} of {switch.project}: {len(bundle.files)} files, "
         f"{len(bundle.data):,} bytes. Published files are public."
@@ -139,25 +140,39 @@ async def publish_project(
                 "--renewal-deposit needs --deposit, and a workflow that declares a schedule and has only streams: "
                 "remove the option, or use `hourglass schedule renewals --deposit ETHER`."
             )
-    for workflow, definition in zip(workflows, definitions, strict=True):
-        declared = WorkflowStartRules.from_workflow(workflow)
-        await check_schedules(
-            payer,
-            definition,
-            declared,
-            creates_declared=limits is not None or declares_schedules,
-            reuses_idle=declares_schedules,
-            force=options.force,
-        )
-        await announce_restarts(payer, definition)
-    own_deposits = {}
-    if funding.deposit is not None and limits is not None:
-        own_deposits = {"schedules": limits[1]} | ({"renewals": renewal_wei} if renewal_wei else {})
-        limits = None
     declarations = Declarations(
-        payer, folder, workflows, definitions, options.max_fee, confirm, options.force, own_deposits
+        payer, folder, workflows, definitions, options.max_fee, None if dry_run else confirm, options.force
     )
-    switch.declared, definitions = await declarations.review()
+    if limits is not None and funding.deposit is not None:
+        declarations.own_deposits = {"schedules": limits[1]} | (
+            {"renewals": renewal_wei} if renewal_wei else {}
+        )
+    elif limits is not None:
+        declarations.requested = RequestedDeposits(limits[0], limits[1], renewal_wei)
+    find_removed = partial(_find_removed, payer, releases, workflows, switch.project, project)
+    declarations.removed = await find_removed()
+    if label is None and known is None:
+        _note_other_projects(payer, announced)
+
+    async def add_switch(connected: Sequence[WorkflowDefinition], plan: Plan) -> None:
+        for definition in connected:
+            await check_schedules(payer, definition, plan, force=options.force)
+        await plan_switch(payer, connected, options, plan)
+        plan.steps[:0] = _plan_announcement(payer, switch, tuple(mirrors), known)
+
+    async def apply_declarations() -> None:
+        if declarations.removed:  # Another project may have taken a workflow over during the wait.
+            declarations.removed = await find_removed()
+        reviewed, switch.declared = switch.declared.steps, await declarations.apply()
+        # The second plan lacks the steps of the switch.
+        before = list(takewhile(lambda step: step.apply is None, reviewed))
+        after = [step for step in reviewed[len(before) :] if step.apply is None]
+        switch.declared.steps = [*before, *switch.declared.steps, *after]
+        switch.schedules += switch.declared.schedules
+
+    switch.declared, definitions = await declarations.review(add_switch)
+    if dry_run:
+        return replace(switch, is_dry_run=True)
     if (waiver := find_waiver(payer.chain.chain_id)) is not None:
         waiver.add(bundle.digest)
         payer.progress.note(
@@ -166,23 +181,45 @@ async def publish_project(
     async with open_bus(payer, options) as bus:
         await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
         await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
-        await switch_to(payer, bus, switch, definitions, options, declarations.require_funds)
+        await switch_to(
+            payer, bus, switch, definitions, options, declarations.require_funds, apply_declarations
+        )
     if switch.registrations:
-        switch.declared = await declarations.apply()
-        switch.schedules += switch.declared.schedules
-    for workflow in workflows if switch.registrations else ():
-        starts = WorkflowStartRules.from_workflow(workflow)
-        if starts and limits is not None:
-            creator = ScheduleCreator(
-                await open_schedule_account(payer), payer.address, workflow.name, *limits
-            )
-            requested_wei = renewal_wei if workflow.name in streams else 0
-            created = await creator.create(starts, renewal_deposit_wei=requested_wei)
-            switch.schedules += created.schedules
-            note_daily_limits(payer, created.schedules)
-            renewal_wei -= created.renewal_deposit_wei
+        await batch_cancelling_steps(payer, switch.declared)
     await batch_cancellations(payer, switch.handovers)
     return switch
+
+
+async def _find_removed(
+    payer: Payer, releases: EvmReleases, workflows: Sequence[Workflow], label: str, given: str | None
+) -> list[str]:
+    history = await payer.progress.during(
+        "Reading the releases", read_history(releases, payer.address, payer.progress)
+    )
+    names = [workflow.name for workflow in workflows]
+    return find_removed_workflows(history, names, given or label, is_label_given=given is not None)
+
+
+def _note_other_projects(payer: Payer, announced: Sequence[Announcement]) -> None:
+    """Explain a first release, because the chain cannot tell a new project from one whose workflows were renamed."""
+    if labels := sorted({entry.project for entry in announced}):
+        payer.progress.note(
+            f"! This is a new project, so the workflows of {', '.join(labels)} keep running. If you have renamed "
+            "the workflows of such a project, pass its label with --project, so that the old ones stop."
+        )
+
+
+def _plan_announcement(
+    payer: Payer, switch: Switch, mirrors: tuple[str, ...], known: Announcement | None
+) -> list[Step]:
+    release = f"release {short_digest(switch.digest)} of {switch.project}"
+    if known is None:
+        text = f"Upload and announce {release}, which makes its files public."
+    elif mirrors and mirrors != known.mirrors:
+        text = f"Change the mirrors of {release} to {', '.join(mirrors)}."
+    else:
+        return []
+    return [routine_step(payer.chain.chain_id, text)]
 
 
 def load_workflows(folder: Path) -> list[Workflow]:

@@ -21,7 +21,7 @@ from hourglass.operations.fees import plan_start_payment
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.waiting import RestartPlan, is_waiting, plan_restarts, show_plans
 from hourglass.operations.running_executions import is_running
-from hourglass.operations.safe_mode import is_for_safe
+from hourglass.operations.safe_mode import is_for_safe, start_later_part
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.starting import start
 from hourglass.reasons import Reason
@@ -61,10 +61,11 @@ class Restarter:
         """Move the waiting executions to the latest version. Raises ChainError.
 
         Args:
-            postponement: If not empty, the reason why every execution must be kept for now.
+            postponement: If not empty, the reason why the executions of open schedules must be kept for now.
             limit: The most executions to cancel.
         """
-        if is_for_safe() and not await self.payer.chain.has_code(FACTORY):
+        can_check = not is_for_safe() or await self.payer.chain.has_code(FACTORY)
+        if not can_check:
             postponement = (
                 f"a batch cannot check that it still waits, because the chain has no factory at {FACTORY}"
             )
@@ -72,6 +73,10 @@ class Restarter:
         for plan in await plan_restarts(self.payer, self.latest):
             if plan.action == "keep":
                 reason = plan.reason
+            elif plan.is_orphaned and can_check:
+                # It cannot be postponed, because it would act on the same alarm as its schedule's successor.
+                due.append(plan)
+                continue
             elif not postponement and len(due) == limit:
                 reason = "the batch is full. Run this command again after the Safe has executed it"
             elif not (reason := postponement):
@@ -81,6 +86,12 @@ class Restarter:
             outcomes.append(Restart(plan.execution.execution_id, state, detail=reason))
         name, version = self.latest.definition.name, self.latest.version
         show_plans(self.payer, f"Moving waiting executions of {name} to version {version}:", due)
+        if postponement and due:
+            start_later_part(
+                self.payer.chain.chain_id,
+                "This part cancels the waiting executions of schedules that the batch ends. Execute it right after the "
+                "earlier parts, or two executions may act on one alarm. If it reverts, run the command again.",
+            )
         return [await self._carry_out(plan) for plan in due] + outcomes
 
     async def _carry_out(self, plan: RestartPlan) -> Restart:
@@ -114,7 +125,8 @@ class Restarter:
         await require_valid_tables(chain, latest)
         price = None
         if (vault := await FeeVault.find(chain)) is not None:
-            start = latest, execution.initiator, execution.payload, self.max_fee
+            initiator = execution.initiator if plan.schedule is None else plan.schedule.address
+            start = latest, initiator, execution.payload, self.max_fee
             price = (await plan_start_payment(chain, vault, *start)).price
         if plan.schedule is not None:
             call = EvmSchedules.build_owner_call(plan.schedule.address, "startNow")

@@ -1,20 +1,19 @@
-"""Compares a release with the creator's schedules, before a switch sends anything.
-
-A schedule's terms are immutable and belong to no release, so a switch changes the code that a schedule starts, but not
-when the schedule starts it.
-"""
+"""Checks, before a switch sends anything, that the creator's schedules will restart a release's streams in time."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
 
 from hourglass.extensions.schedules.contracts.client import ScheduleView
+from hourglass.operations.declared.plan import Plan
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.handover import StreamMover
-from hourglass.operations.schedules.account import open_schedule_account
-from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
+from hourglass.operations.schedules.creating import can_start, list_own_schedules
+from hourglass.operations.schedules.owned import is_closed
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.occurrences import next_occurrence_after
 from hourglass.workflow.schedules import Overlap, Schedule
 
 CHECKED_OCCURRENCES = 32
@@ -22,79 +21,66 @@ CHECKED_OCCURRENCES = 32
 
 
 async def check_schedules(
-    payer: Payer,
-    definition: WorkflowDefinition,
-    declared: WorkflowStartRules | None,
-    *,
-    creates_declared: bool = False,
-    reuses_idle: bool = False,
-    force: bool = False,
+    payer: Payer, definition: WorkflowDefinition, plan: Plan | None, *, force: bool = False
 ) -> None:
-    """Name the schedules that may not match a release's workflow, and check that its running streams stay covered.
+    """Check that a workflow's running streams stay covered by its schedules.
 
     Args:
         payer: The creator.
         definition: The workflow in the release.
-        declared: The schedules in the release's code, or None if the code is not available.
-        creates_declared: Whether the command will create the declared schedules.
-        reuses_idle: Whether it will leave out those that exist, but are paused, have ended or have run out of funds.
+        plan: The plan that creates and ends schedules. None in a rollback, which names every schedule instead.
         force: Whether to warn about a new gap instead of refusing.
 
     Raises:
         ConfigError: The switch would open a gap in a scheduled stream.
     """
-    name, views = definition.name, []
-    planned = list(declared.times if declared and creates_declared else ())
-    if payer.network.chain.schedules is not None:
+    name, views, is_rollback, plan = definition.name, [], plan is None, plan or Plan()
+    if payer.network.chain.schedules is not None and (is_rollback or _stream_durations_s(definition)):
         account = await open_schedule_account(payer)
-        # The amounts are not part of the comparison.
-        creator = ScheduleCreator(account, payer.address, name, *parse_limits(payer.network, "1", None, None))
-        active = await creator.reusable_schedules()
-        for overview in active:
-            if declared is None:
-                problem = "may not match that release, because a rollback changes no schedule"
-            elif await creator.count_missing(declared, [overview]) == len(declared):
-                problem = "is not declared in this release, but will start its code"
-            else:
-                continue
+        active = [
+            each
+            for each in await list_own_schedules(account, payer.address)
+            if each.workflow == name and can_start(each) and each.schedule not in plan.ending
+        ]
+        for overview in active if is_rollback else ():
             payer.progress.note(
-                f"! Schedule {overview.schedule} of {name} ({overview.starts}) {problem}. "
-                f"To stop it, run `hourglass schedule pause {overview.schedule}`."
+                f"! Schedule {overview.schedule} of {name} ({overview.starts}) may not match that release, because a "
+                f"rollback changes no schedule. To stop it, run `hourglass schedule pause {overview.schedule}`."
             )
-        if (
-            declared
-            and not creates_declared
-            and (not active or await creator.count_missing(declared, active))
-        ):
+        if is_rollback and not active and await _has_closed_schedule(account, name):
             payer.progress.note(
-                f"→ {name} declares schedules. To create them, publish with --deposit ETHER, or declare "
-                "`funding.deposit`."
+                f"! The schedules of {name} were ended, and a rollback creates none. To restore them, publish that "
+                "release's source."
             )
         views = [
             await account.schedules.view(overview.schedule, CHECKED_OCCURRENCES)
             for overview in active
             if not overview.is_for_events
         ]
-        if planned and reuses_idle:
-            owned = await replace(creator, is_declared=True).reusable_schedules()
-            planned = [
-                each for each in planned if await creator.count_missing(WorkflowStartRules((each,)), owned)
-            ]
-    await _check_streams(payer, definition, views, planned, force)
+    await _check_streams(payer, definition, views, plan, force)
+
+
+async def _has_closed_schedule(account: ScheduleAccount, name: str) -> bool:
+    schedules, identity = account.schedules, (account.address, account.address, name)
+    return any(
+        (each.owner, each.creator, each.workflow) == identity and is_closed(each.limits)
+        for each in (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+    )
 
 
 async def _check_streams(
     payer: Payer,
     definition: WorkflowDefinition,
     views: Sequence[ScheduleView],
-    planned: Sequence[Schedule],
+    plan: Plan,
     force: bool,
 ) -> None:
     latest = await payer.chain.latest_workflow(payer.address, definition.name)
     if latest is None or not (durations := _stream_durations_s(definition)):
         return
     now = (await payer.chain.head()).timestamp
-    for stream in await StreamMover(payer, latest).list_running():
+    planned = plan.new_timings.get(definition.name, [])
+    for stream in await StreamMover(payer, latest, skipped=plan.dropped).list_running():
         payload, old = stream.start.payload, stream.version.definition
         existing = [view for view in views if view.schedule.payload == payload]
         new = [each for each in planned if each.payload == payload]
@@ -113,15 +99,16 @@ async def _check_streams(
         is_shorter, lasts_s = bool(shortened), min(shortened or uncovered.values())
         subject = f"Executions of {definition.name} will last {lasts_s} s"
         stream_id = f"0x{stream.start.execution_id.hex()}"
-        if not existing:
+        if not existing and not new:
             if is_shorter:
                 payer.progress.note(
                     f"! {subject}, less than before, and no schedule restarts the stream {stream_id}."
                 )
             continue
+        schedule = f"schedule {existing[0].address}" if existing else "its new schedule"
         text = (
-            f"{subject}, so the stream {stream_id} will have gaps between the starts of schedule "
-            f'{existing[0].address}. Lengthen the timeout, or add a more frequent schedule with overlap="start": '
+            f"{subject}, so the stream {stream_id} will have gaps between the starts of "
+            f'{schedule}. Lengthen the timeout, or add a more frequent schedule with overlap="start": '
             "use `hourglass schedule create`, or declare an interval and publish with --deposit ETHER."
         )
         # Executions that last as long as before have only the gaps that the author already chose.
@@ -141,14 +128,17 @@ def _stream_durations_s(definition: WorkflowDefinition) -> dict[str, int]:
 
 def _covers(view: ScheduleView, now: int, lasts_s: int) -> bool:
     """Return True if each of the schedule's next starts comes before the previous execution ends."""
-    waits = [later - earlier for earlier, later in pairwise((now, *view.upcoming))]
-    return view.schedule.overlap is not Overlap.SKIP and bool(waits) and max(waits) <= lasts_s
+    return _leaves_no_gap(view.schedule, (now, *view.upcoming), lasts_s)
 
 
 def _will_cover(schedule: Schedule, now: int, lasts_s: int) -> bool:
-    """Like `_covers`, for a schedule that does not exist yet. A cron schedule counts only once it exists."""
-    return (
-        schedule.overlap is not Overlap.SKIP
-        and 0 < schedule.interval_s <= lasts_s
-        and schedule.first_at <= now + lasts_s
-    )
+    """Like `_covers`, for a schedule that does not exist yet."""
+    timing, times = replace(schedule, first_at=schedule.first_at or now + schedule.interval_s), [now]
+    while len(times) <= CHECKED_OCCURRENCES and (later := next_occurrence_after(timing, times[-1])):
+        times.append(later)
+    return _leaves_no_gap(schedule, times, lasts_s)
+
+
+def _leaves_no_gap(schedule: Schedule, times: Sequence[int], lasts_s: int) -> bool:
+    waits = [later - earlier for earlier, later in pairwise(times)]
+    return schedule.overlap is not Overlap.SKIP and bool(waits) and max(waits) <= lasts_s

@@ -72,7 +72,8 @@ class Switch:
     restarts: list[Restart] = field(default_factory=list)
     schedules: list[CreatedSchedule] = field(default_factory=list)
     declared: Plan = field(default_factory=Plan)
-    """The plan for the project's declarations. It has been applied exactly if there are registrations."""
+    """The plan of a publication. It has been applied exactly if there are registrations."""
+    is_dry_run: bool = False
 
     @property
     def has_failed(self) -> bool:
@@ -83,11 +84,14 @@ class Switch:
 
     def has_timed_out(self, options: SwitchOptions) -> bool:
         """Return True if a wait for operators, a trust policy or a stream's first value ended too early."""
-        is_late = options.wait and not self.registrations
+        is_late = options.wait and not self.registrations and not self.is_dry_run
         return is_late or any(step.state == "waiting" for step in self.handovers)
 
     def remaining_steps(self) -> list[str]:
         """Return messages that say what the switch left undone, and how to continue."""
+        if self.is_dry_run:
+            outcome = "The plan has not been applied." if self.declared.steps else "Nothing differs."
+            return [f"This was a dry run, so nothing was sent or uploaded. {outcome}"]
         steps = []
         for step in self.handovers:
             if step.state != "replaced":
@@ -157,10 +161,12 @@ async def switch_to(
     definitions: Sequence[WorkflowDefinition],
     options: SwitchOptions,
     last_check: Callable[[], Awaitable[None]] | None = None,
+    after_registration: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Register a release's definitions once a quorum is ready and their consumers' policies admit them.
 
-    `last_check` runs after the waits, and raises an exception to prevent the registrations. Records the outcome in
+    `last_check` runs after the waits, and raises an exception to prevent the registrations. `after_registration`
+    runs before the executions move, so that they move to the schedules that it creates. Records the outcome in
     `switch`. Raises ChainError, BusError, or ConfigError(FEE_NOT_MET | VERSION_NOT_TRUSTED).
     """
     chain = payer.chain
@@ -203,6 +209,8 @@ async def switch_to(
         switch.registrations[definition.name] = await register(
             payer, definition, trigger_sources=sources, max_fee=options.max_fee
         )
+    if after_registration is not None:
+        await after_registration()
     registered = [await chain.workflow(each.workflow_id) for each in switch.registrations.values()]
     await _move_executions(payer, switch, [version for version in registered if version is not None], options)
 
@@ -218,7 +226,9 @@ async def _move_executions(
     elif switch.readiness is not None and not switch.readiness.has_quorum:
         postponement = "no quorum is ready for the new version. Run this command again once one is"
     timeout_s = min(options.timeout_s, HANDOVER_TIMEOUT_S)
-    switch.handovers += await hand_over_streams(payer, versions, options.max_fee, timeout_s)
+    switch.handovers += await hand_over_streams(
+        payer, versions, options.max_fee, timeout_s, switch.declared.dropped
+    )
     for latest in versions:
         moved = sum(step.state in ("restarted", "cancelled") for step in switch.restarts)
         limit = MAX_PER_BATCH - moved if is_for_safe() else None

@@ -4,18 +4,22 @@ Progress is read from the chain. A waiting execution that was cancelled after th
 successor, marks a restart that was interrupted.
 """
 
-from dataclasses import dataclass
+from collections.abc import Collection
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from hourglass.chain.port import ExecutionView
 from hourglass.extensions.schedules.contracts.client import ScheduleView, open_schedules
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.history import events_since
+from hourglass.operations.releases.successors import find_successor
 from hourglass.operations.running_executions import earliest_start, recent_starts, recent_versions
 from hourglass.operations.safe_mode import is_for_safe
+from hourglass.operations.schedules.owned import is_closed
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent, WorkflowCancelled, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import decode_event_payload, upstream_trust_of
 from hourglass.workflow.watching import is_watcher, starts_by_watching
 
@@ -32,9 +36,11 @@ class RestartPlan:
     version: RegisteredWorkflow
     action: Literal["restart", "cancel", "keep"]
     schedule: ScheduleView | None = None
-    """The creator's time-based schedule that started the execution."""
+    """The creator's time-based schedule that started the execution, or that schedule's successor."""
     reason: str = ""
     """Why the execution is kept, or why it needs no replacement."""
+    is_orphaned: bool = False
+    """True if the execution's schedule was replaced or removed. A successor may start a second execution."""
 
     @property
     def is_cancelled(self) -> bool:
@@ -74,9 +80,15 @@ def show_plans(payer: Payer, heading: str, plans: list[RestartPlan]) -> None:
 
 
 async def plan_restarts(
-    payer: Payer, latest: RegisteredWorkflow, upcoming: WorkflowDefinition | None = None
+    payer: Payer,
+    latest: RegisteredWorkflow,
+    upcoming: WorkflowDefinition | None = None,
+    ending: Collection[Address] = (),
 ) -> list[RestartPlan]:
-    """Plan the move to `latest`, or to `upcoming` if that definition is about to replace it. Raises ChainError."""
+    """Plan the move to `latest`, or to `upcoming` if that definition is about to replace it. Raises ChainError.
+
+    `ending` has the schedules that will be closed before the move.
+    """
     chain = payer.chain
     versions = {
         version.workflow_id: version
@@ -84,14 +96,22 @@ async def plan_restarts(
         if is_watcher(version.definition)
     }
     current = None if upcoming else latest.workflow_id
-    if not versions.keys() - {current}:
+    if not versions:
         return []
     starts = [start async for start in recent_starts(chain, versions.values(), payer.progress)]
-    successors = [(logged, start) for logged, start in starts if start.workflow_id == current]
+    # A schedule can start the latest version just before it is replaced.
+    initiators = {start.initiator for _, start in starts if start.workflow_id == current}
+    closed = {each for each in initiators if each in ending or await _is_closed_schedule(payer, each)}
+    successors = [
+        (logged, start)
+        for logged, start in starts
+        if start.workflow_id == current and start.initiator not in closed
+    ]
     old = [
         view
         for _, start in starts
-        if start.workflow_id != current and (view := await chain.execution(start.execution_id))
+        if (start.workflow_id != current or start.initiator in closed)
+        and (view := await chain.execution(start.execution_id))
     ]
     cancelled = [view for view in old if view.status is ExecutionStatus.CANCELLED and not view.resolved]
     # A Safe's batch is atomic, so it cannot have been interrupted.
@@ -101,9 +121,10 @@ async def plan_restarts(
     if cancelled:
         pending += await _without_successor(payer, latest, list(versions.values()), cancelled, successors)
     plans = [
-        await _plan(payer, view, versions[view.workflow_id], upcoming or latest.definition)
+        await _plan(payer, view, versions[view.workflow_id], upcoming or latest.definition, ending)
         for view in pending
     ]
+    plans = [plan for plan in plans if plan.action != "keep" or plan.version.workflow_id != current]
     # A schedule needs only one execution that watches.
     served = {
         start.initiator
@@ -116,7 +137,7 @@ async def plan_restarts(
         if plan.action == "restart" and plan.schedule is not None:
             if plan.schedule.address in served:
                 reason = "another execution of its schedule runs the new version"
-                plans[number] = RestartPlan(plan.execution, plan.version, "cancel", plan.schedule, reason)
+                plans[number] = replace(plan, action="cancel", reason=reason)
             served.add(plan.schedule.address)
     return [plan for plan in plans if not plan.is_cancelled or _should_resume(plan)]
 
@@ -124,16 +145,30 @@ async def plan_restarts(
 def _should_resume(plan: RestartPlan) -> bool:
     """Return True unless the cancellation was final. An owner stops a schedule by pausing or ending it first."""
     is_stopped = plan.schedule is not None and (plan.schedule.is_paused or not plan.schedule.limits.runs)
-    return plan.action == "restart" and not is_stopped
+    # A later start cannot be matched with an orphan, whose successor starts an execution at its next occurrence.
+    return plan.action == "restart" and not is_stopped and not plan.is_orphaned
+
+
+async def _is_closed_schedule(payer: Payer, account: Address) -> bool:
+    schedules = None if account == payer.address else await open_schedules(payer.chain, payer.network.chain)
+    return (
+        schedules is not None
+        and await schedules.owner_of(account) == payer.address
+        and is_closed(await schedules.limits(account))
+    )
 
 
 async def _plan(
-    payer: Payer, execution: ExecutionView, version: RegisteredWorkflow, target: WorkflowDefinition
+    payer: Payer,
+    execution: ExecutionView,
+    version: RegisteredWorkflow,
+    target: WorkflowDefinition,
+    ending: Collection[Address],
 ) -> RestartPlan:
     def keep(reason: str) -> RestartPlan:
         return RestartPlan(execution, version, "keep", reason=reason)
 
-    initiator, schedule = execution.initiator, None
+    initiator, schedule, schedules = execution.initiator, None, None
     if initiator != payer.address:
         schedules = await open_schedules(payer.chain, payer.network.chain)
         if schedules is None or await schedules.owner_of(initiator) != payer.address:
@@ -147,6 +182,13 @@ async def _plan(
         return keep("a restart would repeat a phase, or could lose an event or approvals")
     if not await is_waiting(payer, execution, version):
         return keep("it has stopped waiting, and a restart could act twice")
+    if schedules is not None and schedule is not None and (initiator in ending or is_closed(schedule.limits)):
+        successor = None if initiator in ending else await find_successor(schedules, schedule)
+        if successor is not None and starts_by_watching(target):
+            view = await schedules.view(successor)
+            return RestartPlan(execution, version, "restart", view, is_orphaned=True)
+        reason = "its schedule ends. If that schedule has a successor, the successor watches instead"
+        return RestartPlan(execution, version, "cancel", schedule, reason, is_orphaned=True)
     if starts_by_watching(target):
         return RestartPlan(execution, version, "restart", schedule)
     if schedule is None:

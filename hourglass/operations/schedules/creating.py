@@ -6,13 +6,14 @@ Each schedule is also authorized, so that the workflow's consumer contracts acce
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.schedule_marks import ScheduleMark
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -38,6 +39,7 @@ from hourglass.operations.schedules.funding import (
     find_token_shortfall,
     warn_about_funding,
 )
+from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.operations.schedules.sponsoring import (
     NO_DAILY_LIMIT,
@@ -74,11 +76,14 @@ class WorkflowStartRules:
     times: tuple[Schedule, ...]
     events: tuple[ChainEvent, ...] = ()
     results: tuple[AwaitedResult, ...] = ()
+    mark: ScheduleMark = field(default=ScheduleMark.MANUAL, compare=False)
+    """The origin that the new schedules record."""
 
     @classmethod
     def from_workflow(cls, workflow: Workflow) -> "WorkflowStartRules":
         """Collect the schedules, events and awaited results that a workflow's code declares."""
-        return cls(tuple(workflow.schedules), tuple(workflow.awaited), tuple(workflow.awaited_results))
+        rules = tuple(workflow.schedules), tuple(workflow.awaited), tuple(workflow.awaited_results)
+        return cls(*rules, ScheduleMark.DECLARED)
 
     def __len__(self) -> int:
         return len(self.times) + len(self.events) + len(self.results)
@@ -89,6 +94,7 @@ class WorkflowStartRules:
             tuple(dict.fromkeys(self.times)),
             tuple(dict.fromkeys(self.events)),
             tuple(dict.fromkeys(self.results)),
+            self.mark,
         )
 
 
@@ -190,14 +196,12 @@ class ScheduleCreator:
         existing = () if again else await self.reusable_schedules()
         planned = await self._plan_with_own_limits(workflow, starts, existing)
         new = [plan for plan in planned if plan.existing is None]
-        for plan in new:
-            if plan.refusal:
-                raise invalid_config_error(plan.refusal)
+        _require_allowed(new)
         renewal_wei = await self._plan_renewal_deposit(
             workflow, renewal_deposit_wei, any(plan.schedule is not None for plan in new)
         )
         await self._check_funds(workflow, new, renewal_wei)
-        created = [await self._create(plan) for plan in planned]
+        created = [await self._create(plan, starts.mark) for plan in planned]
         if self.vault is not None and not self.is_declared:
             await self._sponsor(self.vault, workflow, starts, created)
             created = [
@@ -208,6 +212,11 @@ class ScheduleCreator:
         if (starts.times and not (self.is_declared and self.vault is not None)) or renewal_wei:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
         return ScheduleCreation(tuple(created), renewal_wei)
+
+    async def check(self, starts: WorkflowStartRules) -> None:
+        """Raise ConfigError if `create` would refuse these schedules, whatever their funding."""
+        await self._require_minimum_value_support(starts.events)
+        _require_allowed(await self._plan_schedules(starts, ()))
 
     async def _sponsor(
         self,
@@ -360,14 +369,13 @@ class ScheduleCreator:
                     return True
         return False
 
-    async def _create(self, planned: _PlannedSchedule) -> CreatedSchedule:
+    async def _create(self, planned: _PlannedSchedule, mark: ScheduleMark) -> CreatedSchedule:
         schedules, address = self.account.schedules, planned.existing
         for note in planned.notes:
             self.account.progress.note(note)
         if address is None:
-            address = await schedules.created_schedule_address(
-                (await self.account.send(planned.call)).tx_hash
-            )
+            call = replace(planned.call, data=planned.call.data + mark.value)
+            address = await schedules.created_schedule_address((await self.account.send(call)).tx_hash)
         else:
             self.account.progress.note(
                 f"{address} has the same terms, so no new schedule was created. To create another, use "
@@ -441,22 +449,9 @@ class ScheduleCreator:
 
     async def reusable_schedules(self) -> tuple[ScheduleOverview, ...]:
         """Return the account's active, funded schedules for this workflow. With `is_declared`, the others follow."""
-        chain, address = self.account.chain, self.account.address
-        with suppress(TimeoutError):
-            # Wait for pending transactions: an interrupted command may have left one in the mempool.
-            async with asyncio.timeout(self.account.network.chain.transaction_patience_s):
-                while await chain.next_nonce(address) > await chain.mined_nonce(address):
-                    await asyncio.sleep(POLL_S)
-        schedules = self.account.schedules
-        known = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
-        identity = address, self.creator, self.workflow
-        owned = [each for each in known if (each.owner, each.creator, each.workflow) == identity]
-        # An interrupted command may not have sponsored its schedule yet.
-        active = [
-            overview
-            for overview in owned
-            if is_active(overview) and (overview.can_pay or is_meant_for_sponsorship(overview.limits))
-        ]
+        known = await list_own_schedules(self.account, self.creator)
+        owned = [each for each in known if each.workflow == self.workflow]
+        active = list(filter(can_start, owned))
         idle = [overview for overview in reversed(owned) if self.is_declared and overview not in active]
         return *active, *sorted(idle, key=lambda overview: not is_active(overview))
 
@@ -490,6 +485,32 @@ class ScheduleCreator:
             if (await self.account.schedules.minimum_event_value(overview.schedule) or 0) == at_least:
                 return overview.schedule
         return None
+
+
+def _require_allowed(new: Sequence[_PlannedSchedule]) -> None:
+    for plan in new:
+        if plan.refusal:
+            raise invalid_config_error(plan.refusal)
+
+
+async def list_own_schedules(account: ScheduleAccount, creator: Address) -> list[ScheduleOverview]:
+    """Return the account's schedules of a creator's workflows, except closed ones. Raises ChainError."""
+    chain, schedules = account.chain, account.schedules
+    with suppress(TimeoutError):
+        # Wait for pending transactions: an interrupted command may have left one in the mempool.
+        async with asyncio.timeout(account.network.chain.transaction_patience_s):
+            while await chain.next_nonce(account.address) > await chain.mined_nonce(account.address):
+                await asyncio.sleep(POLL_S)
+    return [
+        each
+        for each in (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+        if (each.owner, each.creator) == (account.address, creator) and not is_closed(each.limits)
+    ]
+
+
+def can_start(overview: ScheduleOverview) -> bool:
+    """Return True for an active schedule with funds, or one that an interrupted command has yet to sponsor."""
+    return is_active(overview) and (overview.can_pay or is_meant_for_sponsorship(overview.limits))
 
 
 def note_daily_limits(payer: Payer, schedules: Sequence[CreatedSchedule]) -> None:

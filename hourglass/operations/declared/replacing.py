@@ -1,0 +1,296 @@
+"""Plans the end of the schedules that a project no longer declares.
+
+A schedule counts events from the block of its creation, and an ended schedule starts none. Creating a successor first
+would therefore start some events twice, and ending the old schedule first would lose some. Instead, the old schedule is
+put on hold, its successor is created, the creator starts the events from before that block, and the old schedule ends.
+A Safe's batch is one transaction, so it needs no hold.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.schedule_marks import ScheduleMark
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.operations.cancelling import cancel_if_running
+from hourglass.operations.closing.stopping import plan_schedule_end
+from hourglass.operations.declared.pending_events import MAX_STARTS, start_pending_events
+from hourglass.operations.declared.plan import Plan, Step, describe_limits
+from hourglass.operations.declared.triggers import (
+    OldSchedule,
+    Rule,
+    TriggerChanges,
+    describe_payload,
+    find_same,
+)
+from hourglass.operations.policies.starters import find_workflow_policies
+from hourglass.operations.releases.handover import StreamMover
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.operations.schedules.creating import (
+    ScheduleCreator,
+    list_own_schedules,
+    parse_sponsored_limits,
+)
+from hourglass.operations.schedules.funding import find_fee_token, find_funding_warnings
+from hourglass.operations.schedules.holds import HELD_GAS_PRICE_WEI, is_held
+from hourglass.operations.schedules.sponsoring import find_sponsoring_vault, sponsor
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import UNLIMITED_RUNS
+
+
+@dataclass(slots=True)
+class ReplacementPlanner:
+    """Adds the steps that precede and follow the creation of a project's schedules."""
+
+    plan: Plan
+    account: ScheduleAccount
+    changes: TriggerChanges
+    versions: Mapping[str, RegisteredWorkflow]
+    """The version that each of the project's workflows has or will have."""
+    creates_all: bool
+    """True if other steps create every missing schedule. Otherwise a successor gets the funding of the old schedule."""
+    starts_streams: bool
+    """True if other steps start the stream of a new schedule."""
+    _ending: list[OldSchedule] = field(default_factory=list)
+
+    @property
+    def _chain_id(self) -> int:
+        return self.account.chain.chain_id
+
+    async def add_first_steps(self) -> None:
+        """Choose the schedules to end, and put those with a successor on hold. Raises ConfigError or ChainError."""
+        plan, changes = self.plan, self.changes
+        self._ending = [old for old in changes.ending if not await self._is_needed_by_policy(old)]
+        plan.ending.update(old.overview.schedule for old in self._ending)
+        plan.ending.update(overview.schedule for overview in changes.orphaned)
+        successors = [old.successor for old in changes.ending]
+        for rule in changes.rules:
+            if rule.existing is not None:
+                self._note_other_runs(rule, rule.existing)
+            elif not self.creates_all and rule not in successors:
+                plan.notes.append(
+                    f"→ {rule.workflow} declares schedules. To create them, publish with --deposit ETHER, or "
+                    "declare `funding.deposit`."
+                )
+            elif rule.timing is not None:
+                plan.new_timings.setdefault(rule.workflow, []).append(rule.timing)
+        plan.notes += [_describe_kept(old) for old in changes.kept if old.overview.is_active]
+        for old in self._ending:
+            if (rule := old.successor) is None or rule.existing is not None:
+                continue
+            # A successor that is refused later would leave the old schedule on hold.
+            await self._inherit(old, rule).check(rule.starts)
+            address = old.overview.schedule
+            if old.overview.is_active and not is_held(old.overview.limits) and not is_for_safe():
+                text = f"Put the schedule {address} of {old.overview.workflow} on hold until its successor exists."
+                plan.steps.append(Step(self._chain_id, text, partial(self._hold, address)))
+
+    async def add_last_steps(self) -> None:
+        """Add the steps that follow the creation and sponsorship of the new schedules. Raises ChainError."""
+        plan = self.plan
+        for old in self.changes.ending:
+            if old.successor is not None and not self.creates_all:
+                await self._plan_successor(old, old.successor)
+        for old in self._ending:
+            if old.successor is not None:
+                await self._plan_transition(old, old.successor)
+            if old.overview.workflow in self.versions:  # The others end with their workflows.
+                await self._plan_stream_end(old)
+                plan.steps.append(plan_schedule_end(self.account, old.overview))
+        for rule in self.changes.rules:
+            if rule.existing is not None and is_held(rule.existing.limits):
+                address = rule.existing.schedule
+                text = f"End the hold on the schedule {address}, which {rule.workflow} declares again."
+                plan.steps.append(Step(self._chain_id, text, partial(self._release, address)))
+
+    def _note_other_runs(self, rule: Rule, existing: ScheduleOverview) -> None:
+        """The chain has only the runs that remain, so a higher `runs` cannot be told from runs that were used."""
+        if rule.timing is not None and existing.limits and rule.timing.runs < existing.limits.runs:
+            self.plan.notes.append(
+                f"! Schedule {existing.schedule} has more runs left than {rule.workflow} declares. To change that, "
+                f"run `hourglass schedule limit {existing.schedule} --runs {rule.timing.runs}`."
+            )
+
+    async def _is_needed_by_policy(self, old: OldSchedule) -> bool:
+        """Return True, with a note, if consumers accept this schedule but not yet those that the project declares."""
+        account, name, address = self.account, old.overview.workflow, old.overview.schedule
+        rules = [rule for rule in self.changes.rules if rule.workflow == name]
+        successors = [
+            rule.existing and rule.existing.schedule
+            for rule in rules
+            if rule.existing or self.creates_all or rule == old.successor
+        ]
+        if not successors or not old.overview.is_active or is_held(old.overview.limits):
+            return False
+        async with find_workflow_policies(
+            account.chain, account.network, account.address, name, account.progress, account.project
+        ) as policies:
+            for policy in policies:
+                if not await policy.read_one("isStarter", address):
+                    continue
+                owner = await policy.read_one("owner")
+                if owner == account.address or all(
+                    [each and await policy.read_one("isStarter", each) for each in successors]
+                ):
+                    continue
+                self.plan.notes.append(
+                    f"! Schedule {address} of {name} keeps running, because policy {policy} does not list its "
+                    f"successor. Have {owner} list the new schedule and remove the old one in one batch, with "
+                    "`hourglass policy allow-starter`, and then run this command again. Until then, both schedules "
+                    "start executions, and consumers without that policy act on both."
+                )
+                return True
+        return False
+
+    async def _hold(self, schedule: Address) -> None:
+        await self._set_gas_price(schedule, HELD_GAS_PRICE_WEI)
+
+    async def _release(self, schedule: Address) -> None:
+        # An earlier step may have set a declared limit.
+        if is_held(await self.account.schedules.limits(schedule)):
+            await self._set_gas_price(schedule, self._default_gas_price_wei)
+
+    async def _set_gas_price(self, schedule: Address, wei: int) -> None:
+        limits = replace(await self.account.schedules.limits(schedule), max_gas_price_wei=wei)
+        await self.account.send_owner_call(schedule, "setLimits", limits.as_tuple())
+
+    @property
+    def _default_gas_price_wei(self) -> int:
+        return parse_sponsored_limits(self.account.network).max_gas_price_wei
+
+    def _inherit(self, old: OldSchedule, rule: Rule) -> ScheduleCreator:
+        """Return a creator of schedules with the old schedule's limits and deposit."""
+        overview, account = old.overview, self.account
+        assert overview.limits is not None
+        limits = replace(overview.limits, runs=UNLIMITED_RUNS)
+        if is_held(overview.limits):
+            limits = replace(limits, max_gas_price_wei=self._default_gas_price_wei)
+        if overview.sponsor is not None and (old.timing is None) != (rule.timing is None):
+            limits = replace(limits, per_day_wei=parse_sponsored_limits(account.network).per_day_wei)
+        deposit_wei = overview.balance_wei if overview.sponsor is None else 0
+        return ScheduleCreator(account, account.address, rule.workflow, limits, deposit_wei, is_declared=True)
+
+    async def _plan_successor(self, old: OldSchedule, rule: Rule) -> None:
+        account, address, creator = self.account, old.overview.schedule, self._inherit(old, rule)
+        vault = await find_sponsoring_vault(account.chain, account.address, address)
+
+        async def create() -> None:
+            (created,) = (await creator.create(rule.starts)).schedules
+            self.plan.schedules.append(created)
+            if vault is not None:
+                await sponsor(account, vault, [created.address])
+
+        if rule.existing is not None:
+            self.plan.repairs.append(create)
+            return
+        version, wei = self.versions[rule.workflow], creator.deposit_wei
+        limits = await creator.fit_limits(version, rule.timing)
+        funds = "which the balance pays for" if vault is not None else f"with {ETHER.format_amount(wei)}"
+        text = (
+            f"Create a schedule of {rule.workflow} {funds}, like {address}. It may pay "
+            f"{describe_limits(limits.per_day_wei, limits.max_gas_price_wei)}. Immutable: {rule.label}."
+        )
+        self.plan.steps.append(Step(self._chain_id, text, create, wei))
+        if vault is not None:
+            return
+        warnings = await find_funding_warnings(
+            account.chain, version, account.address, rule.timing, limits, wei
+        )
+        self.plan.notes += [f"! {rule.workflow}: {warning}" for warning in warnings]
+        if token := await find_fee_token(account.chain):
+            self.plan.notes.append(
+                f"! Fees are paid in the token {token}. Transfer some to each new schedule once it exists."
+            )
+
+    async def _find_successor(self, rule: Rule) -> ScheduleOverview:
+        account = self.account
+        owned = await list_own_schedules(account, account.address)
+        return (await find_same(account, rule.workflow, rule.starts, owned))[-1]
+
+    async def _plan_transition(self, old: OldSchedule, rule: Rule) -> None:
+        """Plan the starts that would otherwise fall between a schedule and its successor."""
+        account, overview = self.account, old.overview
+
+        async def start_events() -> None:
+            successor = await self._find_successor(rule)
+            assert overview.awaits is not None
+            assert successor.awaits is not None
+            await start_pending_events(account, overview.awaits, successor.awaits)
+
+        async def start_stream() -> None:
+            await account.send_owner_call((await self._find_successor(rule)).schedule, "startNow")
+
+        if old.timing is None and rule.timing is None and overview.is_active:
+            if is_for_safe():
+                self.plan.notes.append(
+                    f"! An event of schedule {overview.schedule} that has no execution when the Safe executes the "
+                    "batch gets none. Execute the batch while no event is waiting."
+                )
+            else:
+                text = (
+                    f"Start up to {MAX_STARTS} events of the schedule {overview.schedule} that precede its successor "
+                    "and have no execution."
+                )
+                self.plan.steps.append(Step(self._chain_id, text, start_events))
+        elif rule.timing is not None and not self.starts_streams and await self._loses_stream(old, rule):
+            payload = describe_payload(rule.timing.payload)
+            text = f"Start the stream of {rule.workflow} with {payload}, once, through its new schedule."
+            self.plan.steps.append(Step(self._chain_id, text, start_stream))
+
+    async def _loses_stream(self, old: OldSchedule, rule: Rule) -> bool:
+        """Return True if the old schedule's stream is cancelled, and no other would run until the next occurrence."""
+        account, timing = self.account, rule.timing
+        if old.timing is None or timing is None or timing.first_at:
+            return False
+        if (old.overview.workflow, old.timing.payload) == (rule.workflow, timing.payload):
+            return False
+        if not self.versions[rule.workflow].definition.has_only_streams:
+            return False
+
+        async def is_serving(name: str, payload: bytes) -> bool:
+            latest = await account.chain.latest_workflow(account.address, name)
+            return latest is not None and await StreamMover(account, latest).is_serving(payload)
+
+        was_served = await is_serving(old.overview.workflow, old.timing.payload)
+        return was_served and not await is_serving(rule.workflow, timing.payload)
+
+    async def _plan_stream_end(self, old: OldSchedule) -> None:
+        """Plan the cancellation of the streams whose payload no other schedule has."""
+        account, name = self.account, old.overview.workflow
+        others = [rule.timing for rule in self.changes.rules if rule.workflow == name]
+        others += [each.timing for each in self.changes.kept if each.overview.workflow == name]
+        if old.timing is None or any(each and each.payload == old.timing.payload for each in others):
+            return
+        latest = await account.chain.latest_workflow(account.address, name)
+        streams = [
+            stream.start.execution_id
+            for stream in ([] if latest is None else await StreamMover(account, latest).list_running())
+            if stream.start.payload == old.timing.payload
+            and stream.starter != "other"
+            and stream.version.definition.has_only_streams
+            and stream.start.execution_id not in self.plan.dropped
+        ]
+
+        async def cancel_streams() -> None:
+            for execution_id in streams:
+                await cancel_if_running(account, execution_id)
+
+        if streams:
+            self.plan.dropped.update(streams)
+            text = f"Cancel the running streams of {name} that have {describe_payload(old.timing.payload)}."
+            self.plan.steps.append(Step(self._chain_id, text, cancel_streams, cancels=True))
+
+
+def _describe_kept(old: OldSchedule) -> str:
+    overview = old.overview
+    subject = f"Schedule {overview.schedule} of {overview.workflow} ({overview.starts})"
+    if old.mark is ScheduleMark.MANUAL:
+        return f"{subject} was made by hand, and keeps running."
+    return (
+        f"! {subject} is not declared in this release, and keeps starting its code, in addition to the declared "
+        "schedules. The chain does not show whether it was made by hand. To end it, run `hourglass schedule delete "
+        f"{overview.schedule}`."
+    )
