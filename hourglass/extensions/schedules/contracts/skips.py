@@ -6,20 +6,57 @@ Anyone may still start such an occurrence once the execution has ended. That is 
 each occurrence starts at most once.
 """
 
+from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 from hourglass.chain.block_time import first_block_since, require_block
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Chain, ExecutionView
+from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, Schedules
 from hourglass.workflow.events import WorkflowCancelled, WorkflowCompleted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.occurrences import last_occurrence
 from hourglass.workflow.schedules import Overlap, Schedule
 
 
 def skips_for_free(schedule: Schedule) -> bool:
     """Return True if the schedule needs no record of its skips. With `catch_up`, they would all be started later."""
     return schedule.overlap is Overlap.SKIP and not schedule.catch_up_s
+
+
+def is_due_to_overlap(run: OccurrenceOutcome) -> bool:
+    """Return True if `name_running_executions` has found that these missed occurrences are no fault."""
+    return run.outcome == "missed" and run.execution_id is not None
+
+
+async def name_running_executions(
+    chain: Chain, schedules: Schedules, address: Address, runs: Sequence[OccurrenceOutcome]
+) -> tuple[OccurrenceOutcome, ...]:
+    """Add the running execution to each missed outcome that is only due to it. Raises ChainError.
+
+    The contract logs these occurrences as missed, although a healthy keeper's execution runs through most of them.
+    """
+    if not any(run.outcome == "missed" for run in runs):
+        return tuple(runs)
+    timing = await schedules.timing(address)
+    if timing.overlap is Overlap.START or timing.catch_up_s:
+        return tuple(runs)
+    named, before = list(runs), None
+    for index, run in enumerate(runs):
+        if run.execution_id is not None:
+            before = run.execution_id
+        elif before is not None and run.until is not None:
+            try:
+                if await was_running_at(chain, before, last_occurrence(timing, run.until - 1)):
+                    named[index] = replace(run, execution_id=before)
+            except ChainError:
+                # An endpoint may lack old blocks. Only the latest miss decides the schedule's status.
+                if index >= len(runs) - 2:
+                    raise
+    return tuple(named)
 
 
 async def was_running_at(chain: Chain, execution_id: ExecutionId, at: int) -> bool:

@@ -1,6 +1,5 @@
 """Reads a schedule's state from the chain and diagnoses why a due occurrence has not started."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.chain.authorization import Authorization
@@ -13,7 +12,7 @@ from hourglass.extensions.schedules.contracts.port import (
     ScheduleOverview,
     StartRejection,
 )
-from hourglass.extensions.schedules.contracts.skips import was_running_at
+from hourglass.extensions.schedules.contracts.skips import is_due_to_overlap, name_running_executions
 from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     PossibleStart,
@@ -23,8 +22,6 @@ from hourglass.extensions.schedules.contracts.status import (
 )
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber
-from hourglass.workflow.occurrences import last_occurrence
-from hourglass.workflow.schedules import Overlap
 
 RECENT_RUNS = 10
 """Number of recent occurrences whose outcome is read."""
@@ -49,7 +46,7 @@ async def diagnose_schedule(
     """
     overview, runs = (
         await schedules.add_trigger_names(await schedules.get_overview(address)),
-        await schedules.latest_runs(address, RECENT_RUNS),
+        await _read_runs(schedules, address),
     )
     now = (await schedules.chain.head()).timestamp
     if await schedules.chain.latest_workflow(overview.creator, overview.workflow) is None:
@@ -78,7 +75,7 @@ async def diagnose_schedule(
         if not ready.is_over:
             return ScheduleReport(overview, runs, describe_schedule(overview, now, due, ready.detail))
     missed = None if overview.is_for_events else latest_missed_run(runs)
-    if missed is None or await _is_due_to_overlap(schedules, address, runs, missed):
+    if missed is None or is_due_to_overlap(missed):
         return ScheduleReport(overview, runs, describe_schedule(overview, now))
     refusal = (
         None
@@ -90,15 +87,10 @@ async def diagnose_schedule(
     )
 
 
-async def _is_due_to_overlap(
-    schedules: EvmSchedules, address: Address, runs: Sequence[OccurrenceOutcome], missed: OccurrenceOutcome
-) -> bool:
-    """Return True if the contract dropped these occurrences only because the execution before them was running."""
-    before = next((run.execution_id for run in reversed(runs[:-2]) if run.execution_id), None)
-    if before is None or missed.until is None or (timing := await schedules.timing(address)).catch_up_s:
-        return False
-    at = last_occurrence(timing, missed.until - 1)
-    return timing.overlap is not Overlap.START and await was_running_at(schedules.chain, before, at)
+async def _read_runs(schedules: EvmSchedules, address: Address) -> tuple[OccurrenceOutcome, ...]:
+    # One more, so that the oldest outcome has its predecessor.
+    runs = await schedules.latest_runs(address, RECENT_RUNS + 1)
+    return (await name_running_executions(schedules.chain, schedules, address, runs))[-RECENT_RUNS:]
 
 
 async def _latest_due_occurrence(

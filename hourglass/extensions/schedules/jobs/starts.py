@@ -22,7 +22,7 @@ from aggregator.supervision import supervise
 from aggregator.work.base import Work
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.block_time import BlockSpan
-from hourglass.chain.port import Block
+from hourglass.chain.port import Block, Chain
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
@@ -43,6 +43,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartOccurrence,
     StartRejection,
 )
+from hourglass.extensions.schedules.contracts.skips import is_due_to_overlap, name_running_executions
 from hourglass.extensions.schedules.contracts.status import (
     RECREATE_ADVICE,
     MissedOccurrence,
@@ -95,6 +96,7 @@ class MissedRuns:
     """Reads and caches skipped or missed occurrences and their causes, for display in the console."""
 
     schedules: Schedules
+    chain: Chain
     refused: dict[Address, tuple[int, str]] = field(default_factory=dict)
     """For each schedule, the time and error of the latest occurrence that could not be started."""
     _known: BoundedCache[Address, tuple[float, MissedOccurrence | None]] = field(
@@ -111,8 +113,15 @@ class MissedRuns:
         since = BlockNumber(max(0, head.number - MISSED_LOOKBACK.to_blocks(block_s)))
         with suppress(ChainError, TimeoutError):
             async with asyncio.timeout(MISSED_READ_TIMEOUT_S):
-                run = latest_missed_run(await self.schedules.occurrence_outcomes(schedule, since))
-            known = None if run is None else MissedOccurrence(run, self._recorded_start_error(schedule, run))
+                # The last three are a miss, and the starts before and after it.
+                runs = (await self.schedules.occurrence_outcomes(schedule, since))[-3:]
+                known = None
+                if (run := latest_missed_run(runs)) is not None:
+                    # Set first, so that a timeout below hides no miss.
+                    known = MissedOccurrence(run, self._recorded_start_error(schedule, run))
+                    named = await name_running_executions(self.chain, self.schedules, schedule, runs)
+                    if is_due_to_overlap(named[runs.index(run)]):
+                        known = None
         self._known[schedule] = now, known
         return known
 
@@ -189,7 +198,7 @@ class StartWork(Work[DueStart]):
 
     def __post_init__(self) -> None:
         self._forecasts = Forecasts(self.schedules)
-        self._missed = MissedRuns(self.schedules)
+        self._missed = MissedRuns(self.schedules, self.authorization.chain)
         self._stream_skips = StreamSkips(self.schedules)
         self._events = EventReader(
             self.schedules, self.starts, self._wait_for_change, self.wakeup, lambda: self.turns.pace.block_s

@@ -16,6 +16,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.common.schedule_rows import schedule_details
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts import restarts
 from hourglass.extensions.schedules.contracts.calls import (
@@ -38,6 +39,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartRejection,
 )
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
+from hourglass.extensions.schedules.jobs.starts import MissedRuns
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
@@ -215,6 +217,30 @@ async def test_skipped_occurrences_cost_nothing_and_do_not_start_late(scene: Sce
     await scene.world.advance(1)
     assert await scene.start(fourth) is not None
     await require_status(scene, made.schedule, None, fourth.at + 20)
+
+
+async def test_history_blames_nobody_for_occurrences_that_passed_while_an_execution_ran(scene: Scene) -> None:
+    made = await scene.made(build_schedule("20s"))
+    assert made.next_at is not None
+    started, at = [], made.next_at
+    # Each of the first three executions runs through one occurrence. The fourth ends at once.
+    for is_long in (True, True, True, False, False):
+        await scene.until(at)
+        execution_id = await scene.start(Occurrence(made.schedule, at))
+        assert execution_id is not None
+        started.append(execution_id)
+        on_console = MissedRuns(scene.schedules, scene.world.chain)
+        missed = await on_console.latest(made.schedule, await scene.world.chain.head(), 1.0)
+        assert (missed is not None) == (len(started) == 5)
+        if is_long:
+            await scene.until(at + 20)
+        await scene.complete(execution_id)
+        at += 40
+    if isinstance(scene.schedules, EvmSchedules):  # `schedule show` reads only the real contracts
+        report = await diagnose_schedule(scene.schedules, made.schedule)
+        assert [run.execution_id for run in report.runs if run.outcome == "missed"] == [*started[:3], None]
+        history = schedule_details(report, None)["latest"]
+        assert (history.count("still ran"), history.count("nobody started")) == (3, 1)
 
 
 async def require_status(scene: Scene, schedule: Address, cause: Reason | None, next_at: int) -> None:
