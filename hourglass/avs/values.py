@@ -7,7 +7,6 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BeforeValidator, Field
 
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
-from hourglass.settings.quantities import Amount as Amount
 from hourglass.settings.types import ChecksummedAddress
 from hourglass.workflow.identifiers import ZERO_ADDRESS, strip_chain_prefix
 
