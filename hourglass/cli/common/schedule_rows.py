@@ -95,7 +95,10 @@ def schedule_details(inquiry: ScheduleReport, timed: ScheduleView | None) -> dic
 
 def _format_run(run: OccurrenceOutcome, is_event: bool) -> str:
     if run.outcome == "missed":
-        return f"{_format_time(run.at)} to {_format_time(run.until or 0)} missed: nobody started it in time"
+        span = f"{_format_time(run.at)} to {_format_time(run.until or 0)}"
+        if run.execution_id is not None:
+            return f"{span} skipped: 0x{run.execution_id.hex()} still ran"
+        return f"{span} missed: nobody started it in time"
     when = "by hand" if run.at == 0 else f"event in 0x{run.at:064x}:" if is_event else _format_time(run.at)
     execution = "" if run.execution_id is None else f" 0x{run.execution_id.hex()}"
     return f"{when} skipped:{execution} still ran" if run.outcome == "skipped" else f"{when}{execution}"
