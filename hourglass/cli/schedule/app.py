@@ -283,12 +283,13 @@ async def list_(
     warn_about_low_deposits(shown_schedules, now)
     if owner is None:
         return
-    for schedule, text in refunds.items():
-        if text:
-            print_note(
-                f"→ The ended schedule {schedule} has refunds: {text}. `hourglass schedule delete {schedule}` "
-                "collects them."
-            )
+    for schedule, found in leftovers.items():
+        if found.credits or any(lock.payer == schedule for lock in found.locks):
+            remedy = f"`hourglass schedule delete {schedule}` collects them."
+        else:
+            remedy = "They go to your balance in the fee vault."
+        if refunds[schedule]:
+            print_note(f"→ The ended schedule {schedule} has refunds: {refunds[schedule]}. {remedy}")
     for overview in await find_abandoned(schedules, owner):
         print_note(
             f"! A schedule of {overview.workflow!r} holds {format_ether(overview.balance_wei)} in an earlier "
@@ -419,6 +420,7 @@ async def delete(context: AccountContext, address: ScheduleAddress, cancel: Canc
     account, schedule = await open_schedule_account(await context.payer()), parse_address_argument(address)
     current = await account.schedules.limits(schedule)
     (owner,) = await account.chain.view(load_contract("TimedSchedule"), schedule, "owner")
+    vault = await find_sponsoring_vault(account.chain, account.address, schedule)
     with account.progress.resumable():
         # Another account's call reverts, with an error that names the owner.
         if current.runs or owner != account.address:
@@ -433,6 +435,11 @@ async def delete(context: AccountContext, address: ScheduleAddress, cancel: Canc
         f"{account.address} has received {' and '.join(amounts)} from it" if funds else "it has no deposit"
     )
     print_note(f"The schedule has ended, and {received}.")
+    if vault is not None and (balance_wei := await vault.credit(None, account.address)):
+        print_note(
+            f"Your balance of {ETHER.format_amount(balance_wei)}, which paid for it, stays in the fee vault. To stop "
+            "the whole service and return its money, run `hourglass release close`."
+        )
     for lock in pending:
         print_note(f"! {lock.describe()}")
     if any(lock.payer == schedule for lock in pending):

@@ -177,7 +177,7 @@ def _check_names(scope: Scope, is_project: bool) -> None:
 
 def _warn_before_consent(scope: Scope, plan: ClosePlan) -> None:
     note = scope.payer.progress.note
-    note(f"! {', '.join(scope.names)} will stop. Contracts that read the results get no new values.")
+    note(f"! This closes {', '.join(scope.names)}. Contracts that read the results get no new values.")
     for money in plan.kept:
         amount = money.currency.format_amount(money.amount)
         note(f"On chain {money.chain_id}, {money.description} stays: {amount}. {money.reason}")
