@@ -1,10 +1,12 @@
 """Visits an aggregator's console through its real routes, without sockets, so that it runs on virtual time."""
 
+import asyncio
 import html
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -16,6 +18,14 @@ from aggregator.config import ConsoleConfig
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
 from aggregator.node import AggregatorNode
+from hourglass.extensions.services.console_sources import ListSchedules, ReadProgress
+from hourglass.extensions.services.sources import ServiceSources
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.initiators import MemoryInitiators
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.testing.fakes.chain.table_facts import read_memory_table
 
 TOKEN = "the token of the simulated console"
 FIXED_PAGES = tuple(f"/console/{name}" for name in ("", "tasks", "streams", "schedules", "operators"))
@@ -32,6 +42,8 @@ class Visitor:
 
     async def crawl(self) -> dict[str, str]:
         """Return the fixed pages and every page that links lead to, by path."""
+        while "is reading this service" in await self.get():
+            await asyncio.sleep(1)
         pages, unread = dict[str, str](), list(FIXED_PAGES)
         while unread:
             if (path := unread.pop()) not in pages:
@@ -54,6 +66,22 @@ async def visit_console(node: AggregatorNode) -> AsyncIterator[Visitor]:
     async with http.open_session(headers={"Authorization": f"Bearer {TOKEN}"}) as session:
         yield Visitor(session)
     http.kill("console")
+
+
+async def open_memory_sources(
+    chain: MemoryChain, list_schedules: ListSchedules, read_progress: ReadProgress, table_interval_s: int = 0
+) -> ServiceSources:
+    """Return the sources from which a console reads the services of an in-memory chain."""
+    return ServiceSources(
+        chain=chain,
+        list_schedules=list_schedules,
+        read_progress=read_progress,
+        tables={chain.chain_id: partial(read_memory_table, chain, interval_s=table_interval_s)},
+        schedules=MemorySchedules(chain),
+        renewals=MemoryRenewals(chain),
+        initiators=MemoryInitiators(chain),
+        deliveries=MemoryDeliveries(chain),
+    )
 
 
 def text_of(page: str) -> str:

@@ -3,8 +3,10 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
+from simulation.console_visitor import open_memory_sources
 from simulation.unequal_network import AVS, ROUND_TRIPS_S, SET
 
 from agent import node as agent_node
@@ -166,7 +168,10 @@ class Run:
                 initiators=MemoryInitiators(chain), get_execution_number=deliveries.get_execution_number
             ),
             extensions=aggregator_extensions(
-                deliveries=deliveries, schedules=MemorySchedules(chain), renewals=MemoryRenewals(chain)
+                deliveries=deliveries,
+                schedules=MemorySchedules(chain),
+                renewals=MemoryRenewals(chain),
+                services=partial(open_memory_sources, chain),
             ),
         )
         network.aggregator = DistantNode(chain, asyncio.create_task(running))

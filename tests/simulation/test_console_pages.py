@@ -3,11 +3,13 @@
 import asyncio
 import re
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
-from simulation.console_visitor import FIXED_PAGES, badges_of, text_of, visit_console
-from simulation.keeper_network import CONSUMER, POOL, QUORUM, Run, simulate
+from simulation.console_visitor import FIXED_PAGES, badges_of, open_memory_sources, text_of, visit_console
+from simulation.keeper_network import CONSUMER, POOL, QUORUM, Run, keeper, simulate
 from simulation.test_templates_on_ethereum import (
     SCENARIOS,
     execute_on_ethereum,
@@ -17,16 +19,21 @@ from simulation.test_templates_on_ethereum import (
 
 from aggregator.node import AggregatorNode
 from hourglass import Context, Workflow, moved_by
-from hourglass.chain.calls import Account, CallContract
+from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.extensions.services.console_listing import MAX_SHOWN
+from hourglass.extensions.services.reader import ServiceReader
+from hourglass.extensions.services.text import describe_service
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.project.workflow_files import load_file
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow import abi
 from hourglass.workflow.starting_event import UpstreamTrust
@@ -73,6 +80,9 @@ def test_every_page_loads_while_a_template_runs_and_afterwards(path: Path) -> No
 
     run_simulated(lambda: execute_on_ethereum(scenario, visit), 0)
     assert {path.split("/")[2] for path in pages.keys() - FIXED_PAGES} >= {"executions", "workflows"}
+    assert all(
+        label in text_of(pages["/console/"]) for label in ("Last check", "Last effect", "Actions", "Spending")
+    )
     assert len(schedule_pages(pages)) == len(workflow.schedules) + len(workflow.awaited)
     for path, page in pages.items():
         shown = re.sub(r'<dl class="raw">.*?</dl>', "", page)
@@ -152,6 +162,7 @@ def crawl_after_one_run(consumer: MemoryConsumer, is_scheduled: bool = True) -> 
 def test_a_delivered_result_is_green_and_decoded() -> None:
     pages = crawl_after_one_run(MemoryConsumer())
     assert ("done", "Completed") in badges_of(pages["/console/"])
+    assert re.search(r"Last effect [^:]*: \(1, \[7, 9\]\) .* Actions 1 ", text_of(pages["/console/"]))
     results = [page for path, page in pages.items() if re.match("/console/(executions|workflows)/", path)]
     assert [("(1, [7, 9])" in page, 'id="undelivered"' in page) for page in results] == [(True, False)] * 3
 
@@ -169,7 +180,9 @@ def test_a_failed_delivery_is_green_on_no_page(
     error: bytes, is_scheduled: bool, badge: tuple[str, str]
 ) -> None:
     pages = crawl_after_one_run(MemoryConsumer(reject_with(error)), is_scheduled)
-    assert badge in badges_of(pages["/console/"])
+    service, execution = badges_of(pages["/console/"])
+    assert execution == badge
+    assert service == ("failed", "Unhealthy") or badge[0] == "warning"
     for path, page in pages.items():
         assert not re.search(r'class="[^"]*\bdone\b', page), path
         assert "<b>now" not in page
@@ -198,3 +211,54 @@ def test_a_stream_whose_feed_nobody_pays_for_is_not_healthy() -> None:
     assert badges_of(pages["/console/streams"]) == [("warning", "Feed not updated")]
     assert ("warning", "Feed not updated") in badges_of(pages["/console/"])
     assert 'class="troubled">1<' in pages["/console/operators"]
+
+
+def test_the_first_page_has_the_verdict_and_the_words_of_the_status_command() -> None:
+    async def script(run: Run) -> None:
+        ledger = run.network.ledger
+        (schedule,) = ledger.latest_block.state.schedules
+        trust = load_contract("Deliveries").encode_call("setStarter", schedule, True)
+        ledger.send(CallContract(DELIVERIES, trust), run.network.admin)
+        await asyncio.sleep(121)
+        chain = run.node.source.chain
+
+        async def read_progress(executions):
+            return [run.node.report.progress(executions)]
+
+        sources = await open_memory_sources(
+            chain, partial(MemorySchedules(chain).list_served_schedules, False), read_progress
+        )
+        async with visit_console(run.node) as visitor:
+            page = (await visitor.crawl())["/console/"]
+        health = await ServiceReader(sources).read_health(run.network.admin.address, "keeper")
+        assert (health.state.value, badges_of(page)[0]) == ("healthy", ("done", "Healthy")), health.problems
+        for label, line in describe_service(health):
+            assert re.sub(r"\d+ s ago", "", f"{label.capitalize()} {line}") in re.sub(
+                r"\d+ s ago", "", text_of(page)
+            )
+
+    simulate(keeper(list, is_scheduled=True, timeout=600), 0, script)
+
+
+def test_many_executed_workflows_do_not_displace_a_scheduled_service_and_can_be_searched() -> None:
+    async def script(run: Run) -> None:
+        ledger, definition = run.network.ledger, pinger().compile()
+        for number in range(MAX_SHOWN + 2):
+            ledger.send(RegisterWorkflow(replace(definition, name=f"other-{number:02}")), run.network.admin)
+        await asyncio.sleep(LISTING_S)
+        for workflow_id in list(ledger.latest_block.state.workflows)[1:]:
+            ledger.send(ExecuteWorkflow(workflow_id, b""), run.network.admin)
+        await asyncio.sleep(LISTING_S)
+
+        async def list_names(query: str) -> list[str]:
+            return re.findall(r"<h2><a [^>]*>([^<]+)", await visitor.get(f"/console/?q={query}"))
+
+        async with visit_console(run.node) as visitor:
+            await visitor.crawl()
+            names = await list_names("")
+            assert (len(names), "keeper" in names) == (MAX_SHOWN, True)
+            assert await list_names("other-00") == ["other-00"]
+            assert sorted(await list_names(str(run.network.admin.address))) == sorted(names)
+            assert await list_names(str(run.rogue.address)) == []
+
+    simulate(keeper(list, is_scheduled=True, timeout=600), 0, script)

@@ -8,12 +8,14 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 import httpx
 import pytest
+from simulation.console_visitor import open_memory_sources
 
 from agent import node as agent_node
 from agent.handlers import Handlers
@@ -215,7 +217,9 @@ async def execute_on_ethereum(scenario: Scenario, visit: Visit | None = None) ->
         started.append,
         aggregator_node.Contracts(get_execution_number=deliveries.get_execution_number),
         extensions=aggregator_extensions(
-            deliveries=deliveries, schedules=MemorySchedules(chain) if visit else None
+            deliveries=deliveries,
+            schedules=MemorySchedules(chain) if visit else None,
+            services=partial(open_memory_sources, chain),
         ),
     )
     async with asyncio.TaskGroup() as group:

@@ -124,7 +124,7 @@ function watch() {
   });
 }
 
-/** Refresh periodically while an attempt waits for responses, so that its time axis advances. */
+/** Refresh periodically while an attempt waits for responses, or a service waits to be read. */
 function refreshWhileWaiting() {
   setInterval(() => {
     if (live && !document.hidden && document.querySelector("[data-waiting]")) scheduleRefresh();

@@ -28,6 +28,8 @@ class Listing:
 
     revisions: dict[ServiceKey, Hashable]
     """For each service, a value that changes when the node sees its schedules, executions or deliveries change."""
+    undelivered: frozenset[ServiceKey]
+    """The services whose latest execution has a failed delivery."""
     has_more: bool
 
 
@@ -37,9 +39,9 @@ async def list_services(data: ConsoleData, schedules: Sequence[ScheduleOverview]
     Services with an active schedule of their creator's come first, by their funds, because an execution is cheaper
     to fake. Then follow those with a running execution, with any execution, and with an inactive schedule.
     """
-    own = sorted((each for each in schedules if each.is_creator_owned), key=lambda each: -each.funds_wei)
+    funded = sorted((each for each in schedules if each.is_creator_owned), key=lambda each: -each.funds_wei)
     scheduled: dict[ServiceKey, list[ScheduleOverview]] = {}
-    for schedule in own:
+    for schedule in funded:
         scheduled.setdefault(ServiceKey(schedule.creator, schedule.workflow), []).append(schedule)
     executed = await _find_executed(data, query)
     active = [key for key, overviews in scheduled.items() if any(each.is_active for each in overviews)]
@@ -56,7 +58,11 @@ async def list_services(data: ConsoleData, schedules: Sequence[ScheduleOverview]
         )
         for key in shown
     }
-    return Listing(revisions, len(matching) > len(shown))
+    failed = {execution_id for execution_id, own in notes.items() if any(note.is_problem for note in own)}
+    undelivered = frozenset(
+        key for key in shown if any(run.execution_id in failed for run in executed.get(key, ()))
+    )
+    return Listing(revisions, undelivered, len(matching) > len(shown))
 
 
 async def _find_executed(data: ConsoleData, query: str) -> dict[ServiceKey, list[ExecutionState]]:

@@ -24,8 +24,8 @@ from hourglass.records.progress import Progress
 from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import ExecutionId
 
-REQUESTS_PER_S, BURST_REQUESTS = 2.0, 1_000
-"""The budget for all services, visitors and chains. The burst covers a page's first reading."""
+REQUESTS_PER_S, BURST_REQUESTS = 5.0, 2_000
+"""The budget for all services, visitors and chains. A reading takes 60 to 150, so the burst covers a full page."""
 
 ListSchedules = Callable[[], Awaitable[Sequence[ScheduleOverview]]]
 ReadProgress = Callable[[Sequence[ExecutionId]], Awaitable[Sequence[Progress]]]

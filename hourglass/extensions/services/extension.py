@@ -10,7 +10,7 @@ from aggregator.progress_report import build_progress
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.activity import DayActivity
 from hourglass.extensions.services.console_listing import ServiceKey, list_services
-from hourglass.extensions.services.console_readings import ServiceReadings
+from hourglass.extensions.services.console_readings import Reading, ServiceReadings
 from hourglass.extensions.services.console_sources import OpenSources
 from hourglass.extensions.services.console_view import ServiceCard, build_card
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
@@ -48,14 +48,17 @@ class ServicesExtension(Extension):
         self._data = data
         listing = await list_services(data, self._served_schedules(), query)
         readings = await self._readings.look_up(listing.revisions)
+        outdated = {
+            key
+            for key, revision in listing.revisions.items()
+            if key not in readings or readings[key].revision != revision
+        }
         cards = [
-            build_card(key, readings[key].health, readings[key].activity)
-            if key in readings
-            else ServiceCard(key, ServiceState.UNKNOWN)
+            _choose_card(key, readings.get(key), key in outdated and key in listing.undelivered)
             for key in listing.revisions
         ]
         cards.sort(key=lambda card: (card.state.rank, card.key.name, card.key.creator))
-        return {"cards": cards, "has_more": listing.has_more} if cards else None
+        return {"cards": cards, "has_more": listing.has_more, "is_waiting": bool(outdated)} if cards else None
 
     async def _read_service(self, key: ServiceKey) -> tuple[ServiceHealth, Sequence[DayActivity] | None]:
         if self._reader is None:
@@ -69,3 +72,10 @@ class ServicesExtension(Extension):
     async def _read_progress(self, executions: Sequence[ExecutionId]) -> Sequence[Progress]:
         core, head = self._core, None if self._data is None else self._data.node.head
         return [build_progress(core.phases, core.source, core.streams, executions, head)]
+
+
+def _choose_card(key: ServiceKey, reading: Reading | None, has_new_failure: bool) -> ServiceCard:
+    """Return the reading's card, unless a delivery has failed since the service was found to be working."""
+    if reading is None or (has_new_failure and not reading.health.state.needs_attention):
+        return ServiceCard(key, ServiceState.UNKNOWN)
+    return build_card(key, reading.health, reading.activity)
