@@ -66,7 +66,11 @@ async def release_refunds(payer: Payer, vaults: Sequence[FeeVault]) -> tuple[lis
 
     Returns those ended accounts, and the locks that remain. A running account spends its own refunds.
     """
-    accounts = await find_owned_accounts(payer.chain, payer.network.chain, payer.address)
+    try:
+        accounts = await find_owned_accounts(payer.chain, payer.network.chain, payer.address)
+    except ChainError as error:
+        payer.progress.note(f"! Ended schedules may have refunds, but the search for them failed. {error}")
+        accounts = []
     ended = [account.address for account in accounts if account.has_ended]
     return ended, await send_due_refunds(
         payer, await _find_locks_or_warn(payer, vaults, [payer.address, *ended])
