@@ -27,5 +27,5 @@ def done(shell: Shell, line: str, address: str = "") -> str:
 
 
 def uncomment_funding(project_file: str) -> str:
-    """Return a template's `hourglass.yaml` with the `funding` that it suggests."""
-    return re.sub(r"(?m)^# (?=funding:|  (?:deposit|per_day|gas): )", "", project_file)
+    """Return a template's `hourglass.yaml` with the `funding` that it suggests. Only `blank` has it commented out."""
+    return re.sub(r"(?m)^# (?=funding:|  (?:deposit|per_day): )", "", project_file)

@@ -151,7 +151,7 @@ class Service:
         await self.run("author", "new keeper --template keeper")
         # geth's clock cannot be advanced past the policy's two days.
         settings = {
-            "policies": {"Policy": {"delay": "5s", "min_stake": 10**20}},
+            "policies": {"Policy": {"delay": "5s"}},
             "owners": {CHAIN_ID: ACCOUNTS["owner"]},
             "funding": {"schedules": {"deposit": "10 ether"}},
         }
@@ -162,7 +162,7 @@ class Service:
         workflow = self.reader.folder / "keeper/workflow.py"
         write_text(
             workflow,
-            workflow.read_text().replace("operator_set=1,", "operator_set=1, required_stake=10**20,"),
+            workflow.read_text().replace("operator_set=1,", "operator_set=1, required_stake='100 ether',"),
         )
         await self.author("deploy contracts")
 

@@ -153,8 +153,7 @@ async def test_page_trades_on_verified_prices(browser: Browser, project: Path, i
     options = ["--streams-port", str(port)]
     if is_remote_ecdsa:
         options += ["--ecdsa-set", "1", "--chains", "2"]
-        moved = {"  MarketFeed:\n": "destination_contracts:\n  MarketFeed:\n"}
-        edit(project / "hourglass.yaml", moved | {"$verifier, false": "$ecdsa_verifier, true"})
+        edit(project / "hourglass.yaml", {"\ncontracts:\n": "\ndestination_contracts:\n"})
     with ExitStack() as stack:
         starting = local_network(project, "markets.py", operators=3, options=tuple(options))
         network = load_network((await asyncio.to_thread(stack.enter_context, starting)).network_file)

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 import yaml
 from commands import run
-from guides import uncomment_funding
 from waiting import TIMEOUT_S, eventually
 
 from hourglass.cli.local.dev import network_plan, serve_example_prices
@@ -33,7 +32,7 @@ def written_commands(project: Path) -> tuple[dict[str, str], list[list[str]]]:
 
 
 def write_down(network: LocalNetwork, project: Path) -> None:
-    """What the README asks for: the network, the policy's owner and stake, the funding and the key.
+    """What the README asks for: the network, the policy's owner and stake, and the key.
 
     The delay is shortened.
     """
@@ -49,13 +48,12 @@ def write_down(network: LocalNetwork, project: Path) -> None:
     }
     settings["bus"] = {"url": network.nats.url}
     (project / "network.yaml").write_text(yaml.safe_dump(settings), "utf-8")
-    rules = (project / "hourglass.yaml").read_text("utf-8").replace("delay: 2d", "delay: 3s, min_stake: 1")
-    code = (project / "workflow.py").read_text("utf-8")
-    staked = code.replace("operator_set=1,", "operator_set=1, required_stake=1,")
-    (project / "workflow.py").write_text(staked, "utf-8")
-    rules = uncomment_funding(rules)
+    rules = (project / "hourglass.yaml").read_text("utf-8").replace("delay: 2d", "delay: 3s")
+    for file in (project / "workflow.py", project / "markets.py"):
+        code = file.read_text("utf-8")
+        file.write_text(code.replace("operator_set=1,", 'operator_set=1, required_stake="1 wei",'), "utf-8")
     owners = f'owners: {{{CHAIN_ID}: "{network.anvil.accounts[1].address}"}}'
-    (project / "hourglass.yaml").write_text(rules.replace("owners: {}", owners), "utf-8")
+    (project / "hourglass.yaml").write_text(f"{rules}{owners}\n", "utf-8")
     key = project / "owner.key"
     key.write_text(deployed.admin.secret.hex())
     key.chmod(0o600)
@@ -65,7 +63,7 @@ def write_down(network: LocalNetwork, project: Path) -> None:
 async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
     assert run("new", "my-oracle", cwd=tmp_path).returncode == 0
     project = tmp_path / "my-oracle"
-    write_addresses(project, LOCAL_CHAIN, {"Feed": Address(b"\x01" * 20)})
+    write_addresses(project, LOCAL_CHAIN, {"Policy": Address(b"\x01" * 20)})
     variables, commands = written_commands(project)
 
     async def follow(command: list[str]) -> str:
@@ -83,8 +81,7 @@ async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
         operators = tuple(replace(operator, workflows=(), releases={}) for operator in plan.operators)
         async with start_local(replace(plan, operators=operators, free_feeds=False), prepare=prepare):
             (publish,) = commands[1:]
-            await follow([*publish, "--yes"])
-            feed = json.loads((project / "addresses.json").read_text("utf-8"))[str(CHAIN_ID)]["Feed"]
+            feed = json.loads(await follow([*publish, "--yes", "-o", "json"]))["feeds"][0]["feed"]
 
             async def read_price() -> str:
                 return json.loads(await follow(["consumer", feed, "-o", "json"]))["answer"]

@@ -16,6 +16,7 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.cli.local.project import LocalProject
 from hourglass.monitoring.status_client import fetch_phases
@@ -132,6 +133,8 @@ async def _watch_and_report(
             run, "workflow", "register", spec, "--network", str(driver.network.network_file), cwd=Path.cwd()
         )
         assert registered.returncode == 0, registered.stderr
+    async with open_silent_payer(load_network(driver.network.network_file)) as payer:
+        await projects[1].register(payer, load_workflow(specs[1]))
     watch, _ = [await start(driver, spec) for spec in specs]
     await anvil.set_automine(False)
     missed = await missed_at_start(driver.network, watch)
@@ -144,7 +147,7 @@ async def _watch_and_report(
         await asyncio.sleep(began + THEFT_S - time.time())
         await local.send(addresses["Vault"], "withdraw(uint256)", 5 * ETHER, sender=2)
         await local.until(addresses["Vault"], "paused()(bool)")
-        await local.until(addresses["Feed"], "stored()(int256)")
+        await local.until(projects[1].feeds["Feed"], "stored()(int256)")
         alarm = decode_found(await driver.result(watch, 0))
     finally:
         mining.cancel()

@@ -16,7 +16,7 @@ import yaml
 from e2e.installation import copy_installation, split_readme_commands
 from forked import search_path
 from foundry import COMPILER, Author, forge
-from guides import BLOCK, ROOT, blocks, uncomment_funding
+from guides import BLOCK, ROOT, blocks
 from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.runtime.process_group import child_process_group
@@ -112,8 +112,6 @@ def follow_production_guide(terminal: Terminal) -> None:
     """Run the guide's commands, with the running local network in the place of a real one."""
     select, publish, monitor = blocks(PRODUCTION, "sh")
     shutil.copy(terminal.folder / ".hourglass" / "network.yaml", terminal.folder)
-    file = terminal.folder / "hourglass.yaml"
-    file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
     terminal.run(f"{select}{publish.rstrip()} --yes")
     assert "my-keeper v2 (current)" in terminal.run(select + "hourglass release status")
     assert "my-keeper" in terminal.run(select + monitor)

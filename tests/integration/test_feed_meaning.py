@@ -1,10 +1,11 @@
-"""No edit of the oracle template makes a feed serve another scale, with today's contracts or those of 0.7.0."""
+"""No edit of an oracle makes a feed in `contracts` serve another scale, with today's contracts or those of 0.7.0."""
 
 import asyncio
 import json
 from unittest.mock import AsyncMock
 
 import pytest
+from earlier_templates import write_earlier_project
 from integration.test_shipped_settings import NAME, Feed, Service, service
 from shared_chain import evm
 from typer.testing import CliRunner
@@ -20,7 +21,6 @@ from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.feeds import stream_feeds
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.project import contracts
-from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
@@ -70,7 +70,7 @@ async def refusal(service: Service) -> str:
 
 
 async def test_a_feed_never_serves_a_value_of_another_scale(service):
-    write_project(service.folder, "price-oracle")
+    write_earlier_project(service.folder, "price-oracle")
     edit(service, "hourglass.yaml", "decimals(workflow.py:price)", "18 # literal")
     await deploy(service)
     assert "has 18 decimals, and 'price' states 8" in await refusal(service)
@@ -126,7 +126,7 @@ async def test_a_launched_project_keeps_its_contracts_and_adopts_only_their_deci
         addresses.write_text(launched)
         return detail
 
-    write_project(service.folder, "price-oracle")
+    write_earlier_project(service.folder, "price-oracle")
     for change in UNSTATED:
         edit(service, *change)
     with monkeypatch.context() as released:
@@ -163,7 +163,7 @@ async def test_every_version_without_decimals_gets_a_warning_even_if_only_its_ha
         assert ran.exit_code == 0, ran.output
         return "nothing checks that its values have the 8" in " ".join(ran.output.split())
 
-    write_project(service.folder, "price-oracle")
+    write_earlier_project(service.folder, "price-oracle")
     for change in UNSTATED:
         edit(service, *change)
     await deploy(service)
@@ -199,7 +199,7 @@ async def test_replacing_a_pull_feed_that_cannot_check_decimals_warns_about_its_
         return [result.about for result in results if "decimals" in result.seen]
 
     network, build = service.folder.with_name("network.yaml"), contracts.policy_code
-    write_project(service.folder, "price-oracle")
+    write_earlier_project(service.folder, "price-oracle")
     for change in UNSTATED_MARKETS:
         edit(service, *change)
     with monkeypatch.context() as released:
@@ -277,7 +277,7 @@ async def test_a_feed_without_a_policy_gets_no_version_with_other_decimals(servi
 
 
 async def test_a_local_network_starts_no_workflow_whose_feed_has_other_decimals(service):
-    write_project(service.folder, "price-oracle")
+    write_earlier_project(service.folder, "price-oracle")
     edit(service, "hourglass.yaml", "decimals(workflow.py:price)", "18")
     await deploy(service)
     network = load_network(service.folder.with_name("network.yaml"))
@@ -296,7 +296,7 @@ async def test_other_decimals_in_the_project_file_are_refused_while_the_deployed
     service, name, file, unstated
 ):
     """On a real network, `deploy contracts` keeps every address, so the edit leaves no second feed to compare with."""
-    write_project(service.folder, "price-oracle")
+    write_earlier_project(service.folder, "price-oracle")
     for change in unstated:
         edit(service, *change)
     await deploy(service)

@@ -8,7 +8,6 @@ from contextlib import suppress
 from unittest.mock import AsyncMock
 
 import pytest
-from guides import uncomment_funding
 from integration import test_shipped_settings
 from integration.test_shipped_settings import ETHER, NAME, Feed, Service, launch_guide_feed, template_feed
 from shared_chain import evm
@@ -36,6 +35,7 @@ from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.testing.chain_under_test import FIRST, THIRD_PARTY
 from hourglass.workflow.definition import Consumer
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.schedules import DAY_S
 from hourglass.workflow.series import decode_continuous_metadata
@@ -110,14 +110,12 @@ class Relayer:
 
 async def funded_template(service: Service) -> Feed:
     write_project(service.folder, "price-oracle")
-    file = service.folder / "hourglass.yaml"
-    file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
     await service.command("deploy contracts")
     # No agent runs, so nothing requests the mirror.
-    await service.command(
+    published = await service.command(
         f"release publish --yes --force --mirror {service.anvil.rpc_url.replace('http', 'https')}"
     )
-    address = read_addresses(service.folder, service.anvil.chain_id)["Feed"]
+    address = Address.parse(published["feeds"][0]["feed"])
     service.contracts[address] = "GuardedStreamFeed"
     return Feed(service, address, NAME)
 

@@ -32,13 +32,17 @@ from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.app import app
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import open_silent_payer
+from hourglass.cli.local.feeds import register_with_feeds
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
-from hourglass.operations.project.settings import load_project
+from hourglass.operations.project.settings import contract_name, load_project
 from hourglass.operations.project.templates import ARTIFACTS, templates, write_project
 from hourglass.project.contract_addresses import read_addresses
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.chain_under_test import (
     FIRST,
     MAIN_SET_ID,
@@ -131,10 +135,15 @@ class Service:
         await self.command("deploy contracts")
         project, self.named = load_project(self.folder), read_addresses(self.folder, self.anvil.chain_id)
         kinds = dict.fromkeys(project.policies, "TrustPolicy") | {
-            name: spec[0] for name, spec in project.contracts.items()
+            name: contract_name(spec) for name, spec in project.contracts.items()
         }
         self.contracts |= {self.named[name]: kind for name, kind in kinds.items()}
         await self.command(f"workflow register {file}")
+        if project.feeds:
+            async with open_silent_payer(load_network(self.folder.with_name("network.yaml"))) as payer:
+                for feed in await register_with_feeds(payer, load_workflow(file), self.folder):
+                    self.named[feed.name] = feed.consumer.account
+                    self.contracts[feed.consumer.account] = "GuardedStreamFeed"
 
     async def workflow(self, name: str = NAME) -> RegisteredWorkflow:
         registered = await self.world.chain.latest_workflow(self.world.admin.address, name)
@@ -348,10 +357,8 @@ async def test_a_template_survives_a_third_party_and_an_ejected_quorum(
 
     world, ejected, running = service.world, await service.table(), await service.execute()
     await service.eject_quorum()
-    for consumer in list(load_project(service.folder).contracts.values())[:1]:  # `blank` has none
-        if consumer[0] == "GuardedStreamFeed":
-            continue  # the next test covers feeds
-        phase = int(consumer[1][4])
+    # `blank` has no consumer, and the next test covers feeds.
+    for phase in load_workflow("workflow.py").compile().consumers:
         # The operators can still certify the execution that uses their table. These results meet its conditions.
         with pytest.raises(RevertedError, match="StartedBeforeResume"):
             await service.deliver(running, phase, 1, earlier=100 if template == "fraud-desk" else 1)

@@ -6,7 +6,6 @@ from pathlib import Path
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from guides import uncomment_funding
 
 from hourglass import Workflow
 from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
@@ -39,8 +38,6 @@ async def open_funded(folder: Path, template: str, gwei: float = 0.5) -> AsyncIt
     """Set a template up with the `funding` that it suggests, and advance to the start of a day."""
 
     async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
-        file = folder / "hourglass.yaml"
-        file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
         needs = Needs(schedules=1, feeds=template == "price-oracle")
         budget = split_funding(load_project(folder).funding, needs, payer.chain.chain_id).balance
         vault, account = await AtCostVault.current(payer.chain), await open_schedule_account(payer)

@@ -1,21 +1,29 @@
 """The settings of a launch by the guide. They are read from the product, so a life follows changes of a default."""
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import ModuleType
 
 import yaml
+from guides import uncomment_funding
 
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.cli.avs.init import TEMPLATE as AVS_FILE
+from hourglass.operations.feeds.bounds import BoundOptions
+from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
 from hourglass.operations.project.funding_settings import FundingConfig
-from hourglass.operations.project.templates import TEMPLATES
-from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT
+from hourglass.operations.project.resolved import ResolvedProject
+from hourglass.operations.project.templates import NAME_PLACEHOLDER, TEMPLATES, write_project
+from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, placeholder_address
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_file
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import Consumer
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
@@ -34,16 +42,38 @@ class Project:
     module: ModuleType
     workflow: Workflow
     contracts: dict
+    """Each contract's name and ordered arguments."""
+    feeds: dict
+    """Each feed's address, table overlap, least stake, greatest table age and bounds."""
     funding: FundingConfig
 
 
 @cache
 def load_template(name: str, file: str = "workflow.py") -> Project:
-    """Load a template unchanged, with its `funding` uncommented as the guide says."""
+    """Load a template unchanged, with its `funding`, and with its declared feed connected."""
     folder = TEMPLATES / name
     with fresh_imports(folder, LOCAL_CHAIN):
         module = load_file(folder / file)
     (workflow,) = (value for value in vars(module).values() if isinstance(value, Workflow))
-    text = re.sub(r"(?m)^# (funding:|  (deposit|per_day|gas):)", r"\1", (folder / PROJECT).read_text())
-    settings = yaml.safe_load(text)
-    return Project(module, workflow, settings["contracts"], FundingConfig.model_validate(settings["funding"]))
+    with TemporaryDirectory() as parent:  # only a new project has the contracts' ABIs
+        write_project(copy := Path(parent, NAME_PLACEHOLDER), name)
+        resolved = replace(ResolvedProject.offline(copy), uses_ecdsa={(None, 1): False})
+        entries = {key: resolved.contract(key, spec) for key, spec in resolved.config.contracts.items()}
+    contracts, feeds = {}, {}
+    for key, (contract, arguments) in entries.items():
+        contracts[key] = contract, *arguments
+        if contract == "KeyedFeed":
+            source, limits, _, bounds, *_ = arguments
+            feeds[key] = None, source[-1], *limits, *bounds[:4]
+    for key, feed in resolved.config.feeds.items():
+        if resolved.config.policies[feed.policy].workflow == workflow.name:
+            bounds = BoundOptions(feed.max_change, feed.stale_after, False).parse(
+                feed.max_age or DEFAULT_MAX_AGE_S
+            )
+            age_s, (stream,) = feed.max_table_age or max(STALENESS_S, DEFAULT_TABLE_AGE_S), workflow.phases
+            feeds[key] = placeholder_address(key), age_s, 1, age_s, *bounds[:4]
+            workflow.phases[0] = replace(
+                stream, settings=replace(stream.settings, consumer=Consumer(feeds[key][0]))
+            )
+    funding = yaml.safe_load(uncomment_funding((folder / PROJECT).read_text()))["funding"]
+    return Project(module, workflow, contracts, feeds, FundingConfig.model_validate(funding))

@@ -360,8 +360,7 @@ class PriceService(Service):
     def __init__(self, world):
         super().__init__(world)
         self.dollars, self.source_delays_s = 100_000, {}
-        _, source, limits, _, bounds, *_ = self.project.contracts[self.feed_name]
-        self.feed = Feed(getattr(self.code, "FEED", None), source[-1], 1, limits[-1], *bounds[:4])
+        self.feed = Feed(*self.project.feeds[self.feed_name])
 
     def sharing_fetches(self):
         """Fetch each price from a punctual source only once. HTTP would take a quarter of a life's CPU time."""

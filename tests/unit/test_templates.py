@@ -8,23 +8,41 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from earlier_templates import write_earlier_project
 from guides import blocks, uncomment_funding
 
+from hourglass.certificate.digests import definition_hash
 from hourglass.chain.fees.measured_gas import SPONSORED_START
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
 from hourglass.cli.workflow.funding_forecast import review_funding
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
+from hourglass.operations.feeds.bounds import BoundOptions
+from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
 from hourglass.operations.feeds.unguarded import is_unguarded_consumer
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
-from hourglass.operations.project.settings import load_project
+from hourglass.operations.project.resolved import ResolvedProject
+from hourglass.operations.project.settings import contract_name, load_project
 from hourglass.operations.project.templates import NAME_PLACEHOLDER, TEMPLATES, templates, write_project
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
 from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF
-from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
+
+EARLIER_CODES = {
+    "blank": "7c73a50b2267e8f1",
+    "fraud-desk": "ad5b8e44e670bbc4",
+    "governance": "94d38efc95630576",
+    "keeper": "23a514e8577feba5",
+    "price-oracle": "a0cae5245cef9104",
+    "security-monitor": "72808d04334d982e",
+    "yield": "b4b9ec4c0a38162a",
+}
+"""The hashes of the constructors' arguments, computed by the last code that knew only positional files."""
 
 
 @pytest.mark.processes
@@ -41,39 +59,75 @@ def test_generated_project_passes_its_tests_and_lint(template: str, tmp_path: Pa
         assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("template", templates())
-def test_its_contracts_can_be_made(template: str, tmp_path: Path) -> None:
-    write_project(tmp_path / "my-service", template)
-    project = load_project(tmp_path / "my-service")
-    contracts = project.all_contracts
-    names = (
-        "creator",
-        "deliveries",
-        "guard",
-        "avs",
-        "state_machine",
-        "verifier",
-        *project.policies,
-        *contracts,
-    )
-    network = {name: Address(bytes(20)) for name in names} | {"source_chain_id": LOCAL_CHAIN}
-    named = with_project_references(project, network, LOCAL_CHAIN)
-    assert all(policy_code(policy, named) for policy in project.policies.values())
-    for contract, *arguments in contracts.values():
-        artifact = tmp_path / "my-service" / "out" / f"{contract}.sol" / f"{contract}.json"
+def resolve(folder: Path) -> ResolvedProject:
+    return replace(ResolvedProject.offline(folder), uses_ecdsa={(None, 1): False})
+
+
+def creation_codes(folder: Path) -> dict[str, bytes]:
+    """Return the code of each policy and contract on a local network. Their addresses follow from it."""
+    resolved = resolve(folder)
+    project = resolved.config
+    names = "creator", "deliveries", "guard", "avs", "state_machine", "verifier"
+    network = {
+        name: placeholder_address(name) for name in (*names, *project.policies, *project.all_contracts)
+    }
+    named = with_project_references(project, network | {"source_chain_id": LOCAL_CHAIN}, LOCAL_CHAIN)
+    codes = {name: policy_code(resolved.policy(name), named) for name in project.policies}
+    for name, spec in project.all_contracts.items():
+        contract, arguments = resolved.contract(name, spec)
+        artifact = folder / "out" / f"{contract}.sol" / f"{contract}.json"
         assert artifact.exists() or contract in ("GuardedStreamFeed", "KeyedFeed")
-        assert creation_code(tmp_path / "my-service", contract, arguments, named)
+        codes[name] = creation_code(folder, contract, arguments, named)
+    return codes
 
 
-@pytest.mark.parametrize("template", [template for template in templates() if template != "blank"])
+@pytest.mark.parametrize("template", templates())
+def test_a_template_deploys_the_same_contracts_as_its_earlier_positional_file(
+    template: str, tmp_path: Path
+) -> None:
+    write_project(new := tmp_path / "new" / "my-service", template)
+    write_earlier_project(earlier := tmp_path / "earlier" / "my-service", template)
+    expected = creation_codes(earlier)
+    assert expected["Policy"]
+    if template == "price-oracle":
+        del expected["Feed"]  # `release publish` deploys it now
+    assert creation_codes(new) == expected
+
+
+@pytest.mark.parametrize(("template", "expected"), EARLIER_CODES.items())
+def test_an_earlier_project_file_gives_the_contracts_that_it_always_gave(
+    template: str, expected: str, tmp_path: Path
+) -> None:
+    """A contract's own code may change, so only the arguments are pinned."""
+    write_earlier_project(folder := tmp_path / "my-service", template)
+    project, arguments = load_project(folder), b""
+    for name, code in creation_codes(folder).items():
+        contract = "TrustPolicy" if name in project.policies else project.all_contracts[name][0]
+        arguments += code.removeprefix(compiled_contract(folder, contract).contract.bytecode)
+    assert keccak(arguments).hex()[:16] == expected
+
+
+def test_the_oracles_declared_feed_has_the_terms_and_the_stream_of_the_earlier_one(tmp_path: Path) -> None:
+    write_project(new := tmp_path / "new" / "my-service", "price-oracle")
+    write_earlier_project(earlier := tmp_path / "earlier" / "my-service", "price-oracle")
+    feed = load_project(new).feeds["Feed"]
+    *_, bounds, _, price_id, description = load_project(earlier).contracts["Feed"]
+    declared = BoundOptions(feed.max_change, feed.stale_after, feed.allow_non_positive).parse(
+        DEFAULT_MAX_AGE_S
+    )
+    assert [str(value).lower() for value in declared] == bounds
+    assert (price_id, feed.price_id) == ("keccak(ETH/USD)", f"0x{keccak(b'ETH/USD').hex()}")
+    assert feed.description == description
+    assert len({definition_hash(Outlines(folder).find("").definition) for folder in (new, earlier)}) == 1
+
+
+@pytest.mark.parametrize("template", sorted({*templates()} - {"blank", "price-oracle"}))
 def test_its_consumer_pins_the_phase_that_delivers_to_it(template: str, tmp_path: Path) -> None:
-    write_project(tmp_path / "my-service", template)
-    project = load_project(tmp_path / "my-service")
-    contract, pinned, *others = next(iter(project.contracts.values()))
-    phase, policy = pinned[4], others[1] if contract == "GuardedStreamFeed" else pinned[3]
-    definition = load_workflow(project.specs(tmp_path / "my-service")[0]).compile()
-    assert list(definition.consumers) == [int(phase)]
-    assert project.policies[policy.removeprefix("$")].workflow == definition.name
+    write_project(folder := tmp_path / "my-service", template)
+    ((name, spec),) = load_project(folder).contracts.items()
+    _, ((_, _, workflow, policy, phase, *_), *_) = resolve(folder).contract(name, spec)
+    definition = load_workflow(str(folder / "workflow.py")).compile()
+    assert (list(definition.consumers), workflow, policy) == ([phase], definition.name, "$Policy")
 
 
 @pytest.mark.parametrize("template", templates())
@@ -82,10 +136,30 @@ def test_its_workflow_has_a_policy_and_a_sandbox_and_every_consumer_is_guarded(
 ) -> None:
     write_project(folder := tmp_path / "my-service", template)
     project = load_project(folder)
-    assert project.policies["Policy"].workflow == "my-service"
+    assert resolve(folder).policy("Policy").workflow == "my-service"
     assert project.dev.sandbox
-    contracts = {name: compiled_contract(folder, name).contract for name, *_ in project.contracts.values()}
-    assert [name for name, contract in contracts.items() if is_unguarded_consumer(contract)] == []
+    names = map(contract_name, project.contracts.values())
+    assert [name for name in names if is_unguarded_consumer(compiled_contract(folder, name).contract)] == []
+
+
+@pytest.mark.parametrize(("template", "limit"), [("keeper", 12), ("price-oracle", 25)])
+def test_a_project_file_is_short_without_cramming(template: str, limit: int) -> None:
+    lines = (TEMPLATES / template / "hourglass.yaml").read_text("utf-8").splitlines()
+    assert len(lines) <= limit
+    for settings in (line.partition(" #")[0] for line in lines):
+        assert len(settings) <= 80
+        assert settings.count(",") <= 2
+        assert settings.count("{") <= 1
+
+
+@pytest.mark.parametrize("template", templates())
+def test_a_template_names_every_argument_and_states_its_quorum_once(template: str) -> None:
+    project = load_project(TEMPLATES / template)
+    assert all(isinstance(spec, dict) or len(spec) == 1 for spec in project.all_contracts.values())
+    assert all(policy.model_fields_set <= {"workflow", "delay"} for policy in project.policies.values())
+    for file in {*(TEMPLATES / template).glob("*.py")} - {TEMPLATES / template / "story.py"}:
+        code = file.read_text("utf-8")
+        assert (code.count("operator_set="), code.count("threshold=")) == (1, 1)
 
 
 def test_the_keeper_fits_in_25_lines_and_is_the_one_in_the_chainlink_guide() -> None:
@@ -111,12 +185,15 @@ def test_a_real_network_needs_a_guard_and_an_owner_for_the_policy(tmp_path: Path
     network = {"creator": account, "avs": account, "source_chain_id": 1}
     for references, problem in ((network, "has no guard"), (network | {"guard": account}, "need an owner")):
         with pytest.raises(ConfigError, match=problem):
-            policy_code(project.policies["Policy"], with_project_references(project, references, 1))
+            policy_code(
+                resolve(tmp_path / "my-service").policy("Policy"),
+                with_project_references(project, references, 1),
+            )
 
 
 def test_a_real_network_needs_a_choice_of_minimum_stake(tmp_path: Path) -> None:
     write_project(tmp_path / "my-service", "price-oracle")
-    policy = load_project(tmp_path / "my-service").policies["Policy"]
+    policy = resolve(tmp_path / "my-service").policy("Policy")
     accounts = dict.fromkeys(("creator", "avs", "guard", "owner"), Address(b"\x01" * 20))
     network = accounts | {"source_chain_id": 1}
     with pytest.raises(ConfigError, match="has no `min_stake`"):
@@ -138,9 +215,9 @@ def test_a_folder_in_use_and_names_that_nothing_can_have_are_refused(tmp_path: P
 
 
 @pytest.mark.parametrize("template", templates())
-def test_the_suggested_funding_is_valid_once_uncommented(template: str, tmp_path: Path) -> None:
+def test_the_suggested_funding_is_valid(template: str, tmp_path: Path) -> None:
     write_project(folder := tmp_path / "my-service", template)
-    assert load_project(folder).funding.deposit is None
+    assert (load_project(folder).funding.deposit is None) == (template == "blank")
     file = folder / "hourglass.yaml"
     file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
     funding, workflow = load_project(folder).funding, folder / "workflow.py"
@@ -160,8 +237,6 @@ def test_the_default_limit_for_events_allows_a_busy_day_and_leaves_most_of_the_f
     template: str, storage: StoragePrices, tmp_path: Path
 ) -> None:
     write_project(folder := tmp_path / "my-service", template)
-    file = folder / "hourglass.yaml"
-    file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
     funding, tariff = load_project(folder).funding, replace(ASSUMED_TARIFF, storage=storage)
     services = [Service.of(load_workflow(str(TEMPLATES / template / "workflow.py")))]
     assert forecast(services, tariff, 100 * 10**9, 2 * 10**9).events_per_day == 1
@@ -175,8 +250,6 @@ def test_the_default_limit_for_events_allows_a_busy_day_and_leaves_most_of_the_f
 
 def test_the_forecast_says_how_long_a_feeds_gas_deposit_lasts(tmp_path: Path) -> None:
     write_project(folder := tmp_path / "my-service", "price-oracle")
-    file = folder / "hourglass.yaml"
-    file.write_text(uncomment_funding(file.read_text("utf-8")), "utf-8")
     services = [Service.of(load_workflow(str(TEMPLATES / "price-oracle" / "workflow.py")))]
     found = forecast(services, ASSUMED_TARIFF, 15 * 10**9)
     review = review_funding(str(folder / "workflow.py"), found, 1, None)

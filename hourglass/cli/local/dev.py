@@ -316,6 +316,9 @@ async def _create_schedules(
         elif project is not None and project.has_feeds_for(workflow):
             async with open_silent_payer(load_network(network.network_file)) as payer:
                 await project.register(payer, workflow)
+    if project is not None and set(project.specs) <= workflows.keys():
+        for name in project.missing_feeds():
+            _warn(f"The feed {name} is not deployed: check its `chains`, and the `workflow` of its policy.")
     return schedules, descriptions
 
 

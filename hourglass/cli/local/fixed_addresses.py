@@ -53,7 +53,7 @@ async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Depl
     # Constructors see the same `msg.sender` as under `hourglass deploy contracts`.
     await anvil.request("anvil_impersonateAccount", str(FACTORY))
     await anvil.fund(FACTORY, 10**21)
-    for name in project.policies:
+    for name in resolved.deployable_policies(warnings.warn):
         deployed[name] = recorded.get(name) or placeholder_address(name)
         await _construct(anvil, name, deployed[name], policy_code(resolved.policy(name), references))
     for name, spec in project.all_contracts.items():

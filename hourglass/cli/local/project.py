@@ -36,7 +36,7 @@ class LocalProject:
     outlines: "Outlines | None" = None
     """What the project file needs to know of the workflows, if it was read in advance."""
     feeds: "dict[str, Address]" = field(default_factory=dict)
-    """The declared feeds that `register` has deployed on the source chain, by name."""
+    """The declared feeds that `register` has deployed, by name. The source chain's address comes first."""
 
     @property
     def specs(self) -> tuple[str, ...]:
@@ -62,6 +62,12 @@ class LocalProject:
         project = load_project(self.folder)
         return any(project.policies[feed.policy].workflow == workflow.name for feed in project.feeds.values())
 
+    def missing_feeds(self) -> list[str]:
+        """Return the names of the declared feeds that `register` has deployed on no chain."""
+        from hourglass.operations.project.settings import load_project
+
+        return [name for name in load_project(self.folder).feeds if name not in self.feeds]
+
     async def register(self, payer: "Payer", workflow: "Workflow") -> None:
         """Register a workflow, and deploy and connect its declared feeds. Raises ConfigError or ChainError."""
         from hourglass.cli.local.feeds import register_with_feeds
@@ -70,7 +76,7 @@ class LocalProject:
             assert feed.address is not None
             place = "" if feed.destination_id is None else f" on chain {feed.chain_id}"
             self.say(f"[dim]{escape(feed.name)}{place} is at {feed.address}[/dim]")
-            if feed.destination_id is None:
+            if feed.destination_id is None or feed.name not in self.feeds:
                 self.feeds[feed.name] = feed.address
 
     async def run_story_script(self, network: "LocalNetwork") -> None:

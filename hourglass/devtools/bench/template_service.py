@@ -9,7 +9,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import partial
-from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -33,6 +32,7 @@ from hourglass.chain.fees.pools import Pools, PoolTable
 from hourglass.chain.port import Block, PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
+from hourglass.cli.local.feeds import register_with_feeds
 from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
@@ -42,12 +42,12 @@ from hourglass.extensions.fees.calls import PayOut
 from hourglass.extensions.fees.payout_rule import Verdict, judge_payout
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
+from hourglass.operations.declared.feed import with_feeds
 from hourglass.operations.gas_deposits import DEFAULT_MAX_GAS
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
 from hourglass.operations.project.templates import write_project
-from hourglass.operations.registration import register
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
 from hourglass.project.workflow_files import load_file, load_workflow
@@ -130,6 +130,8 @@ class TemplateService:
     deployment: Deployment
     chain: EvmChain
     workflow: Workflow
+    stream: PhaseDefinition
+    """The first phase, with its declared feed as its consumer."""
     registered: RegisteredWorkflow
     contracts: Mapping[str, Address]
     schedules: EvmSchedules
@@ -143,11 +145,6 @@ class TemplateService:
     sent: dict[Step, list[Sent]] = field(default_factory=lambda: {step: [] for step in Step})
     tables: dict[PoolTable, OperatorTable] = field(default_factory=dict)
     """The tables that have earned something."""
-
-    @property
-    def stream(self) -> PhaseDefinition:
-        """The first phase."""
-        return self.workflow.compile().phases[FIRST_PHASE]
 
     @property
     def local(self) -> LocalChain:
@@ -382,7 +379,7 @@ async def open_template_service(
                 await prepare(LocalChain.from_anvil(anvil, lambda _: None))
             workflow = load_workflow(str(folder / "workflow.py"))
             payer = Payer(NetworkConfig(chain=config), chain, creator, project=folder)
-            await register(payer, workflow.compile(), policy_timeout_s=inf)
+            feeds = await register_with_feeds(payer, workflow, folder)
             registered = await chain.latest_workflow(payer.address, workflow.name)
             vault = await AtCostVault.current(chain)
             assert registered is not None
@@ -392,8 +389,10 @@ async def open_template_service(
                 deployed,
                 chain,
                 workflow,
+                with_feeds(workflow.compile(), feeds).phases[FIRST_PHASE],
                 registered,
-                {contract.name: contract.address for contract in contracts},
+                {contract.name: contract.address for contract in contracts}
+                | {feed.name: feed.consumer.account for feed in feeds},
                 EvmSchedules(chain, deployed.schedules),
                 await create_schedule(payer, workflow),
                 EvmDeliveries(chain, deployed.deliveries),

@@ -118,7 +118,8 @@ class _Deployer:
         folder, chain, sender, deployed = self.project.folder, self.chain, self.sender, []
         project = self.project.config
         # Resolve every entry first, so that a mistake in the last one costs no gas.
-        policies = {name: await self._resolve_policy(name) for name in project.policies if name not in known}
+        names = self.project.deployable_policies(sender.progress.note)
+        policies = {name: await self._resolve_policy(name) for name in names if name not in known}
         entries = {
             name: self.project.contract(name, spec) for name, spec in contracts.items() if name not in known
         }
@@ -126,7 +127,7 @@ class _Deployer:
         recorded = {}
         with suppress(DefinitionError):  # a local chain's invalid entries are overwritten
             recorded = read_addresses(folder, chain.chain_id)
-        for name in (*project.policies, *contracts):
+        for name in (*names, *contracts):
             gas_used = 0
             if name not in known:
                 if name in project.policies:
@@ -144,7 +145,7 @@ class _Deployer:
                 if kept and kept in unchanged_addresses(name, contract, code) and await chain.has_code(kept):
                     known[name] = kept
                 else:
-                    gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
+                    gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name), contract)
                     known[name] = compute_create2_address(code, create2_salt(name))
                     if kept and await chain.has_code(kept):
                         sender.progress.note(f"! {name} has changed, so {known[name]} replaces {kept}.")

@@ -27,7 +27,7 @@ class PolicyConfig(StrictModel):
     """The lowest `required_stake` of any phase, such as 100 ether. Default: the workflow's lowest. On a real network,
     only an explicit 0 accepts any stake, and `deploy contracts` requires the setting beside `operator_sets`.
     """
-    delay: DurationWithUnit = Field(default="2d", validate_default=True)  # type: ignore[assignment]
+    delay: DurationWithUnit = Field(default="2d", validate_default=True)
     """The time from a version's proposal to its admission, in which the guardian can veto it. With `deploy
     contracts`, it also applies to the first version, and on a local network it is one second.
     """

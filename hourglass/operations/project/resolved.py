@@ -1,6 +1,6 @@
 """Resolves the policies and contracts of `hourglass.yaml` into complete terms and ordered arguments."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -66,6 +66,18 @@ class ResolvedProject:
             return config
         with naming_entry(f"policies.{name}"):
             return config.model_copy(update={"workflow": self.outlines.find("").definition.name})
+
+    def deployable_policies(self, note: Callable[[str], None]) -> list[str]:
+        """Return the policies' names. A local network omits those whose workflow is still being written or renamed."""
+        names = []
+        for name in self.config.policies:
+            try:
+                if self.is_local:
+                    self.policy(name)
+                names.append(name)
+            except ConfigError as error:
+                note(f"! {name} is not deployed. {error.detail}")
+        return names
 
     def contract(self, name: str, spec: ContractSpec) -> tuple[str, list[Any]]:
         """Return an entry's Solidity contract, and its arguments in the constructor's order. Raises ConfigError."""

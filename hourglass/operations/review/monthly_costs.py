@@ -108,11 +108,13 @@ def estimate_month(
         # An alarm ends the execution, so another one starts.
         action += fixed + Cost(_closing_gas(tariff))
     for stream in streams:
-        if stream.consumer is not None:
+        rule = decode_continuous_metadata(stream.metadata).deliver_when
+        # A rule without `deliver_to` is for a feed that the project file declares.
+        if stream.consumer is not None or (rule and not stream.remote_consumers):
             update_gas = FEED_UPDATE.gas_at_prices(tariff.storage)
             update = Cost(update_gas, feed_gas=update_gas)
             action += update
-            if rule := decode_continuous_metadata(stream.metadata).deliver_when:
+            if rule:
                 idle += update.times(len(schedules) * sum(MONTH_S / age_s for age_s in rule.heartbeats_s))
     return MonthlyCosts(
         round(executions), idle, action if action.gas else None, ticking.times(executions).gas

@@ -68,9 +68,7 @@ async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path:
                 await deploy_contracts(folder, chain, sender, deployed.deliveries)
 
             creator = str(deployed.admin.address)
-            settings.write_text(
-                settings.read_text().replace("owners: {}", f'owners: {{{CHAIN_ID}: "{creator}"}}')
-            )
+            settings.write_text(settings.read_text() + f'owners: {{{CHAIN_ID}: "{creator}"}}\n')
             with pytest.raises(ConfigError, match="names the creator's own key"):
                 await deploy_contracts(folder, chain, sender, deployed.deliveries)
 

@@ -16,6 +16,7 @@ from hourglass.cli.local.project import LocalProject
 from hourglass.operations.project.changes import changed_contracts
 from hourglass.operations.project.contracts import create2_salt, creation_code
 from hourglass.operations.project.policies import policy_code
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.workflow.identifiers import Address
@@ -81,6 +82,8 @@ async def test_a_running_network_says_what_to_compile_and_to_restart(
     monkeypatch.setattr(local_project, "POLL_INTERVAL_S", 0.01)
     said: list[str] = []
     monkeypatch.setattr("hourglass.cli.local.contracts.read_local_references", AsyncMock(return_value=NAMED))
+    resolved = AsyncMock(return_value=ResolvedProject.offline(project))
+    monkeypatch.setattr("hourglass.cli.local.contracts.resolve_locally", resolved)
     network = cast("Any", SimpleNamespace(anvil=SimpleNamespace(chain_id=LOCAL_CHAIN), deployment=None))
     telling = asyncio.create_task(LocalProject(project, said.append).watch_contracts(network))
 

@@ -1,0 +1,32 @@
+# Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
+
+# Consumers accept only the versions that their policy admits: those that meet these rules, after a delay in which the AVS's guardian can
+# veto. On a real network, set `required_stake` on every phase and add a `min_stake` to match. Local networks skip the delay.
+policies:
+  # The payload is an event, so the policy lists the schedules whose executions count.
+  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d, list_starters: true}
+
+# On a real network, name a multisig for each chain ID, as in {1: "0x…"}. It becomes $owner. Locally, $owner is the creator.
+owners: {}
+
+contracts:
+  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
+  # and the seconds from the phase's start in which its result must arrive.
+  # Executes approved proposals as calls to the protocol, so it must own the protocol or be authorized to call it. An account with
+  # 10 votes can propose once per day; on a real network, use about 1 % of all votes. The owner, here $owner, can veto proposals.
+  Governor: [GuardedGovernor, [$deliveries, $creator, service-name, $Policy, 2, $any_payload, 86400], $Token, $Protocol, $owner, 10]
+
+stand_ins:
+  # Mocks of your voting token (ERC20Votes) and your protocol for local networks. For a real network, add their addresses to
+  # addresses.json.
+  Token: [Coin, $creator]
+  Protocol: [Coin, $creator]
+
+# On a real network, uncomment `funding`. `hourglass release publish` pays the deposit once, and `hourglass fees deposit` tops it up.
+# Gas is charged at cost, and the rest stays yours. `hourglass workflow validate` says how long the deposit lasts.
+# funding:
+#   deposit: 1.5 ether
+#   per_day: 2 ether # a limit that allows for a busy day, or for gas at 100 gwei
+
+dev:
+  sandbox: true # confine handlers on the local network, as operators confine a release

@@ -1,0 +1,104 @@
+"""A policy takes its terms from the workflow once. A later edit neither relaxes it nor moves its consumers."""
+
+from unittest.mock import AsyncMock
+
+import pytest
+from integration.test_feed_meaning import edit, publish
+from integration.test_shipped_settings import Service, service
+from shared_chain import evm
+
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import open_silent_payer
+from hourglass.cli.local.project import LocalProject
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_of
+from hourglass.operations.project.templates import write_project
+from hourglass.project.contract_addresses import read_addresses
+from hourglass.project.workflow_files import load_workflow
+
+__all__ = ["service"]
+
+STRICT = 'operator_set=1, threshold="80%", required_stake=50'
+RELAXED = {
+    "threshold": 'operator_set=1, threshold="67%", required_stake=50',
+    "min_stake": 'operator_set=1, threshold="80%", required_stake=5',
+    "operator_sets": 'operator_set=2, threshold="80%", required_stake=50',
+}
+
+
+def write_strict_project(service: Service, template: str) -> None:
+    write_project(service.folder, template)
+    edit(service, "workflow.py", 'operator_set=1, threshold="66.67%"', STRICT)
+
+
+async def test_relaxed_code_neither_moves_the_contracts_nor_gets_a_laxer_policy(service: Service) -> None:
+    write_strict_project(service, "keeper")
+    await service.command("deploy contracts")
+    await service.command("workflow register workflow.py")
+    file, deployed = service.folder / "addresses.json", read_addresses(service.folder, service.anvil.chain_id)
+    rules, launched = (
+        (await TrustPolicy(evm(service.world), deployed["Policy"]).state()).rules,
+        file.read_text(),
+    )
+    assert (rules.min_threshold, rules.min_stake) == (8_000, 50)
+    for term, relaxed in RELAXED.items():
+        edit(service, "workflow.py", STRICT, relaxed)
+        assert {row["gas used"] for row in await service.command("deploy contracts")} == {0}
+        assert file.read_text() == launched
+        with pytest.raises(ConfigError, match="breaks its rules"):
+            await service.command("workflow register workflow.py")
+        file.unlink()
+        with pytest.raises(ConfigError, match=f"`{term}` would be"):
+            await service.command("deploy contracts")
+        file.write_text(launched)
+        edit(service, "workflow.py", relaxed, STRICT)
+
+    edit(service, "workflow.py", STRICT, RELAXED["threshold"])
+    edit(service, "hourglass.yaml", "delay: 2d", "delay: 2d, threshold: 67%")
+    await service.command("deploy contracts")
+    assert read_addresses(service.folder, service.anvil.chain_id)["Policy"] != deployed["Policy"]
+
+
+async def test_a_published_feed_keeps_its_policys_terms_and_gets_no_laxer_successor(
+    service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    write_strict_project(service, "price-oracle")
+    mirror = service.anvil.rpc_url.replace("http", "https")  # no agent runs, so nothing requests it
+    command = f"release publish --yes --force --mirror {mirror}"
+    (first,) = (await service.command(command))["feeds"]
+    edit(service, "workflow.py", '"80%"', '"90%"')
+    assert await service.command(f"{command} --dry-run"), "stricter code is no change of the policy"
+
+    edit(service, "workflow.py", '"90%"', '"67%"')
+    edit(
+        service,
+        "hourglass.yaml",
+        "    policy: Policy\n",
+        f'    policy: Policy\n    replaces: ["{first["feed"]}"]\n',
+    )
+    with pytest.raises(ConfigError, match="`threshold` would be 67% instead of 80%"):
+        await publish(service)
+    assert (await service.workflow()).version == 1
+
+
+async def test_a_local_network_deploys_a_feed_for_real_chains_and_keeps_it_connected(
+    service: Service,
+) -> None:
+    write_project(service.folder, "price-oracle")
+    edit(service, "hourglass.yaml", "    policy: Policy\n", "    policy: Policy\n    chains: [1, 8453]\n")
+    await service.command("deploy contracts")
+    project, listed = (
+        LocalProject(service.folder, lambda _: None),
+        read_addresses(service.folder, service.anvil.chain_id),
+    )
+    assert project.missing_feeds() == ["Feed"]
+    async with open_silent_payer(load_network(service.folder.with_name("network.yaml"))) as payer:
+        await project.register(payer, load_workflow("workflow.py"))
+        feed = project.feeds["Feed"]
+        assert (await policy_of(payer.chain, feed)).address == listed["Policy"]
+        edit(service, "workflow.py", 'interval="6s"', 'interval="3s"')
+        assert (await service.command("workflow register workflow.py"))["version"] == 2
+        before = (await payer.chain.head()).number
+        await project.register(payer, load_workflow("workflow.py"))
+        assert (project.feeds, (await payer.chain.head()).number) == ({"Feed": feed}, before)
