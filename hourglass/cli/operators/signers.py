@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.avs.exposure import Exposure
-from hourglass.avs.offences import rule_of
+from hourglass.avs.offences import Kind, rule_of
 from hourglass.avs.signed_values import CertificateSearch, Claim, Findings, SignedValue
 from hourglass.avs.slasher import Slash
 from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
@@ -29,6 +29,7 @@ from hourglass.reasons import Reason
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.decimals import decimals_of
+from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -147,7 +148,7 @@ async def signers(
         "execution": "0x" + claim.execution_id.hex(),
         "phase": claim.phase_index,
         "value": "0x" + claim.value.hex(),
-        **_decoded_fields(claim, identity),
+        **_decoded_fields(claim, await _find_definition(source, claim), identity),
         **({} if claim.time is None else {"value time": format_timestamp(claim.time)}),
         **_block_fields(await find_tick_block(source, claim)),
         "message hash": "0x" + claim.message_hash.hex(),
@@ -233,10 +234,19 @@ async def _search_submission(
     return (await search.find(*dict.fromkeys((data, *traced)))).narrow(price, emitted)
 
 
-def _decoded_fields(claim: Claim, feed: FeedIdentity | None) -> dict[str, Any]:
+async def _find_definition(source: EvmChain, claim: Claim) -> PhaseDefinition | None:
+    """Return the definition of a value's phase. A report has none if its signers invented the execution."""
+    if claim.kind is not Kind.REPORT:
+        return claim.phase
+    view = await source.phase(claim.execution_id, claim.phase_index)
+    workflow = None if view is None else await source.workflow(view.workflow_id)
+    return None if workflow is None else workflow.definition.phases[claim.phase_index]
+
+
+def _decoded_fields(claim: Claim, phase: PhaseDefinition | None, feed: FeedIdentity | None) -> dict[str, Any]:
     """Return the value as a number, or the proven keys' numbers, and the stream that the value belongs to."""
     # Anyone can deploy a feed whose decimals make a true value look false, so the definition's come first.
-    decimals = decimals_of(claim.phase) if claim.phase else None
+    decimals = decimals_of(phase) if phase else None
     if decimals is None and feed:
         decimals = feed.decimals
     fields: dict[str, Any] = {}

@@ -7,6 +7,7 @@ import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import astuple, dataclass, replace
+from decimal import Decimal
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -176,7 +177,10 @@ class Drill:
         receipt = await self.sender("aggregator").send(CallContract(self.chain.state_machine, data))
         return "0x" + receipt.tx_hash.hex()
 
-    async def is_report_an_offence(
+    async def is_report_an_offence(self, *report: Any) -> Any:
+        return (await self.examine_report(*report))["slashable if false"]
+
+    async def examine_report(
         self,
         slot: Slot,
         view: Any,
@@ -200,7 +204,7 @@ class Drill:
         call = load_contract("RemoteDeliveries").encode_call("deliver", encoded, certificate)
         answer = await self.evidence("signers", self.write("report", call.hex().encode()))
         assert answer["kind"] == "report"
-        return answer["slashable if false"]
+        return answer
 
     async def submit_double_signature(self, name: str) -> None:
         slot, view, table = await self.start(workflow("immediate"))
@@ -527,6 +531,25 @@ async def test_a_report_is_an_offence_only_if_it_misstates_the_source_chain(laun
         ]
         assert excused == ["true"]
         assert not await drill.is_report_an_offence(slot, view, table, *reports["result"], QUORUM[:2])
+
+
+async def test_a_disputed_price_is_shown_in_decimals_for_a_result_and_for_its_report(launch: Launch) -> None:
+    async def price(ctx: Context) -> Decimal:
+        return Decimal("5001.00")
+
+    built = Workflow("price")
+    built.immediate(**PHASE, decimals=2)(price)
+    async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
+        slot, view, table = await drill.start(built)
+        false_price = encode(["int256"], [540_025])
+        report = false_price, (view.started_at, view.started_at), view.definition_hash
+        for answer in (
+            await drill.evidence("signers", await drill.submit_result(slot, view, table, false_price)),
+            await drill.examine_report(slot, view, table, *report),
+        ):
+            assert (answer["decoded value"], answer["decimals"]) == ("5400.25", 2)
+        invented = await drill.examine_report(slot._replace(execution_id=bytes(32)), view, table, *report)
+        assert (invented["decoded value"], "decimals" in invented) == ("540025", False)
 
 
 async def test_only_a_quorum_can_be_accused_whichever_version_its_tick_names(launch: Launch) -> None:
