@@ -94,6 +94,7 @@ nav:
           - developers/libraries.md
           - developers/from-a-uv-project.md
           - developers/manage-releases.md
+          - developers/close-a-service.md
           - developers/replay.md
           - developers/performers.md
       - Migrate:
@@ -120,6 +121,7 @@ nav:
           - operators/run-an-aggregator.md
           - developers/check-an-avs.md
       - More guides:
+          - developers/sepolia.md
           - developers/replace-an-operator.md
           - developers/slashing-and-rewards.md
           - operators/other-chains.md
@@ -165,6 +167,7 @@ nav:
           - reference/handlers.md
           - reference/stream-behaviour.md
           - reference/project-file.md
+          - reference/service-health.md
           - reference/decimals.md
           - reference/bundles.md
       - Nodes:

@@ -81,6 +81,7 @@ PATHS = (
             "developers/check-an-avs.md",
         ),
     ),
+    RolePath("First keeper on Sepolia", 1_000, (INSTALLATION, "developers/sepolia.md")),
     RolePath("Threat model and guarantees", 4_000, ("security.md", "guarantees.md")),
 )
 

@@ -65,6 +65,8 @@ REPEATED: dict[str, Callable[[str], object]] = {
 """The commands that the reader repeats, and the output that ends the wait."""
 EXIT_CODES = {
     "hourglass release publish --no-wait": (0, 4),
+    "hourglass release close": (0, 5),
+    "hourglass status --check": (0, 1),
     "hourglass avs check": (0, 1),
     "hourglass health": (0, 1),
     "hourglass doctor": (0, 1),
@@ -95,6 +97,8 @@ class Terminal:
     """The latest command that keeps running."""
     exit_code: int = 0
     """The exit code of the latest command that has ended."""
+    environment: dict[str, str] = field(default_factory=dict)
+    """Further environment variables of the party's commands."""
 
 
 @dataclass
@@ -187,8 +191,11 @@ class Reader:
         own = terminal.variables | {"PWD": str(terminal.cwd)}
         return Template(text).substitute(self.values[""] | self.values[chain] | own)
 
+    def _split(self, terminal: Terminal, line: str, chain: str = "") -> list[str]:
+        return shlex.split(self._substitute(terminal, line.partition(" # ")[0], chain))
+
     async def _enter_as(self, terminal: Terminal, chain: str, line: str) -> None:
-        words = shlex.split(self._substitute(terminal, line.partition(" # ")[0], chain))
+        words = self._split(terminal, line, chain)
         if words[0] == "cd":
             terminal.cwd = (terminal.cwd / words[1]).resolve()
         elif words[0] == "export":
@@ -271,6 +278,7 @@ class Reader:
             **os.environ,
             "COLUMNS": "240",
             "HOURGLASS_NETWORK": terminal.variables.get("HOURGLASS_NETWORK", ""),
+            **terminal.environment,
         }
         if words[1:3] == ["agent", "run"]:
             # Tests that run at the same time have the same operator accounts, on chains of their own.
