@@ -440,8 +440,9 @@ async def batch_cancelling_steps(payer: Payer, plan: Plan) -> None:
 
 async def _require_deposits(plan: Plan, sites: Mapping[int, Site]) -> None:
     if shortfalls := await _find_shortfalls(plan, sites):
-        remedy = "Add ether or lower the deposits in `funding`, and run this command again."
-        raise ConfigError(Reason.INSUFFICIENT_FUNDS, " ".join([*shortfalls, remedy]))
+        error = ConfigError(Reason.INSUFFICIENT_FUNDS, " ".join(shortfalls))
+        error.advice = "Add ether or lower the deposits, and run this command again."
+        raise error
 
 
 async def _find_shortfalls(plan: Plan, sites: Mapping[int, Site]) -> list[str]:

@@ -79,10 +79,10 @@ class ReplacementPlanner:
                 plan.new_timings.setdefault(rule.workflow, []).append(rule.timing)
         plan.notes += [_describe_kept(old) for old in changes.kept if old.overview.is_active]
         for old in self._ending:
-            if (rule := old.successor) is None or rule.existing is not None:
+            if (successor := old.successor) is None or successor.existing is not None:
                 continue
             # A successor that is refused later would leave the old schedule on hold.
-            await self._inherit(old, rule).check(rule.starts)
+            await self._inherit(old, successor).check(successor.starts)
             address = old.overview.schedule
             if old.overview.is_active and not is_held(old.overview.limits) and not is_for_safe():
                 text = f"Put the schedule {address} of {old.overview.workflow} on hold until its successor exists."
@@ -119,9 +119,7 @@ class ReplacementPlanner:
         account, name, address = self.account, old.overview.workflow, old.overview.schedule
         rules = [rule for rule in self.changes.rules if rule.workflow == name]
         successors = [
-            rule.existing and rule.existing.schedule
-            for rule in rules
-            if rule.existing or self.creates_all or rule == old.successor
+            rule.schedule for rule in rules if rule.existing or self.creates_all or rule == old.successor
         ]
         if not successors or not old.overview.is_active or is_held(old.overview.limits):
             return False

@@ -35,6 +35,11 @@ class Rule:
     existing: ScheduleOverview | None
 
     @property
+    def schedule(self) -> Address | None:
+        """The address of the existing schedule."""
+        return None if self.existing is None else self.existing.schedule
+
+    @property
     def timing(self) -> Schedule | None:
         """The terms of a timed trigger."""
         return next(iter(self.starts.times), None)
@@ -94,7 +99,7 @@ async def read_trigger_changes(
         and not OwnedAccount.of_schedule(each).has_ended
     }
     difference = compare(
-        [Declared(_trigger_of(account, rule), rule.existing and rule.existing.schedule) for rule in by_age],
+        [Declared(_trigger_of(account, rule), rule.schedule) for rule in by_age],
         [
             _as_undeclared(each, each.overview.workflow in removed)
             for each in old.values()

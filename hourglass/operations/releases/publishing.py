@@ -41,7 +41,7 @@ from hourglass.operations.releases.removed import find_removed_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.switch_plan import plan_switch, routine_step
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
-from hourglass.operations.review.network_checks import PlannedRegistration
+from hourglass.operations.review.network_checks import FUNDS_RULE, PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.creating import (
     parse_limits,
@@ -127,7 +127,9 @@ async def publish_project(
         f"Release {short_digest(bundle.digest)} of {switch.project}: {len(bundle.files)} files, "
         f"{len(bundle.data):,} bytes. Published files are public."
     )
-    definitions = [await _review(payer, workflow, bundle.digest, options) for workflow in workflows]
+    reviews = [await _review(payer, workflow, bundle.digest, options) for workflow in workflows]
+    definitions = [definition for definition, _ in reviews]
+    shortfall = next((text for _, text in reviews if text), "")
     streams = {
         workflow.name
         for workflow, definition in zip(workflows, definitions, strict=True)
@@ -141,7 +143,13 @@ async def publish_project(
                 "remove the option, or use `hourglass schedule renewals --deposit ETHER`."
             )
     declarations = Declarations(
-        payer, folder, workflows, definitions, options.max_fee, None if dry_run else confirm, options.force
+        payer,
+        folder,
+        workflows,
+        definitions,
+        options.max_fee,
+        None if dry_run or shortfall else confirm,
+        options.force,
     )
     if limits is not None and funding.deposit is not None:
         declarations.own_deposits = {"schedules": limits[1]} | (
@@ -172,7 +180,11 @@ async def publish_project(
 
     switch.declared, definitions = await declarations.review(add_switch)
     if dry_run:
+        if shortfall:
+            payer.progress.note(f"! {shortfall}")
         return replace(switch, is_dry_run=True)
+    if shortfall:
+        raise _unpaid_fees_error(shortfall, switch.declared)
     if (waiver := find_waiver(payer.chain.chain_id)) is not None:
         waiver.add(bundle.digest)
         payer.progress.note(
@@ -275,8 +287,8 @@ def check_mirrors(mirrors: Sequence[str]) -> None:
 
 async def _review(
     payer: Payer, workflow: Workflow, digest: bytes, options: SwitchOptions
-) -> WorkflowDefinition:
-    """Check a workflow, report its warnings and fee, and return the definition to register.
+) -> tuple[WorkflowDefinition, str]:
+    """Check a workflow, and report its warnings and fee. Return its definition, and any shortfall for its fees.
 
     Raises ConfigError if the registration would be rejected. The check runs before the release is announced, so the
     author learns of a problem without waiting for operators.
@@ -284,7 +296,7 @@ async def _review(
     chain, config, plain = payer.chain, payer.network.chain, workflow.compile()
     definition, latest = with_release(plain, digest), await chain.latest_workflow(payer.address, plain.name)
     if latest is not None and latest.definition == definition:
-        return definition
+        return definition, ""
     triggers = options.trigger_sources
     if triggers is None:
         triggers = () if latest is None else latest.authorized_triggers
@@ -299,13 +311,26 @@ async def _review(
     payer.progress.findings(
         [*offline_findings(workflow, plain, triggers), *review.findings, *contracts], definition
     )
-    if errors := [finding.text for finding in review.findings if finding.severity is Severity.ERROR]:
-        raise ConfigError(Reason.CALL_REFUSED, f"{plain.name!r} cannot be registered. {' '.join(errors)}")
+    errors = [finding for finding in review.findings if finding.severity is Severity.ERROR]
+    problems = " ".join(finding.text for finding in errors)
+    # A lack of funds is raised after the plan, which shows what else the creator must hold.
+    if any(finding.rule != FUNDS_RULE for finding in errors):
+        raise ConfigError(Reason.CALL_REFUSED, f"{plain.name!r} cannot be registered. {problems}")
     if (prices := review.costs.prices) is not None:
         payer.progress.note(
             f"Registering {plain.name} will cost {prices.currency.format_amount(prices.register)}."
         )
-    return definition
+    return definition, problems
+
+
+def _unpaid_fees_error(shortfall: str, plan: Plan) -> ConfigError:
+    deposits = [
+        f"The deposits on chain {chain_id} need another {ETHER.format_amount(wei)}."
+        for chain_id, wei in plan.deposits().items()
+    ]
+    error = ConfigError(Reason.INSUFFICIENT_FUNDS, " ".join([shortfall, *deposits]))
+    error.advice = "Send these amounts to the account, and run this command again."
+    return error
 
 
 async def _upload(payer: Payer, bus: NatsBus | None, bundle: Bundle, has_mirrors: bool) -> None:

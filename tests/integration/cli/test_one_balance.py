@@ -140,7 +140,7 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     assert not {"setBudget", "sponsor", "allow"}.intersection(author.sent)
 
 
-async def test_a_keeper_gets_the_advised_budget_and_only_deleted_schedules_lose_it(author: Author) -> None:
+async def test_a_keeper_gets_the_advised_budget_and_only_ended_schedules_lose_it(author: Author) -> None:
     await install_vault(author)
     deliveries, owner, user = declare_keeper(author), author.account.address, author.user
     first = await author.publish()
@@ -158,8 +158,7 @@ async def test_a_keeper_gets_the_advised_budget_and_only_deleted_schedules_lose_
     author.source = author.source.replace('every("1m")', 'every("2m")')
     new = (await author.publish(2))["schedules"][0]["schedule"]
     assert "setBudget" not in author.sent
-    assert (await standing(author, owner, old, new))[1] == [True, True]
-    await said(author, "schedule", "delete", old)
+    assert (await standing(author, owner, old, new))[1] == [False, True]
     await said(author, "schedule", "limit", new, "--runs", "0")
     await author.publish(2)
     assert author.sent == ["allow"]

@@ -331,8 +331,12 @@ async def test_a_switch_that_opens_a_gap_is_refused_before_anything_is_sent(
     async with author_on(shared_chain, tmp_path) as author:
         payer = author.payer
         monkeypatch.setitem(globals(), "SOURCE", long)
-        first = await author.publishing(1, "ticker", deposit="1")()
-        await author.run("schedule", "run-now", str(first.schedules[0].address))
+        await author.publishing(1, "ticker")()
+        # A schedule that was made by hand is not replaced.
+        create = "schedule", "create", "ticker", "--every", "6h", "--overlap", "start", "--deposit", "1"
+        await author.run(*create)
+        (schedule,) = await (await open_schedule_account(payer)).schedules.list_timed_overviews()
+        await author.run("schedule", "run-now", str(schedule.schedule))
         monkeypatch.setitem(globals(), "SOURCE", short)
         forced, nonce = author.publishing(2, "ticker"), await payer.chain.next_nonce(payer.address)
         unforced = partial(publish_project, payer, tmp_path / "release-2", SwitchOptions())
@@ -350,7 +354,7 @@ async def test_a_switch_that_opens_a_gap_is_refused_before_anything_is_sent(
             await roll_back(payer, second.digest.hex(), None, SwitchOptions())
 
 
-async def test_publish_and_rollback_name_schedules_that_may_not_match(
+async def test_publish_ends_an_edited_schedule_and_rollback_names_those_that_may_not_match(
     shared_chain: SharedChain,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -364,8 +368,8 @@ async def test_publish_and_rollback_name_schedules_that_may_not_match(
         capsys.readouterr()
         _, added = (await author.publishing(2, "audit", deposit="1")()).schedules
         said = " ".join(capsys.readouterr().err.split())
-        assert f"pause {dropped.address}" in said
-        assert f"pause {kept.address}" not in said
+        assert f"End the schedule {dropped.address}" in said
+        assert f"End the schedule {kept.address}" not in said
         assert f"pause {added.address}" in await author.run("release", "rollback", "--force")
 
 
@@ -689,7 +693,7 @@ async def test_an_execution_that_ends_by_itself_does_not_stop_the_cancellation_o
                 await cancel(chain, payer.sender, first)
             return was_running
 
-        monkeypatch.setattr("hourglass.operations.schedules.account.is_running", end_after_the_read)
+        monkeypatch.setattr("hourglass.operations.cancelling.is_running", end_after_the_read)
         assert await (await open_schedule_account(payer)).cancel_executions(schedule) == [second]
 
 

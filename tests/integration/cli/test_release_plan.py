@@ -1,0 +1,321 @@
+"""`release publish` plans and applies the whole difference between a project and the chain."""
+
+import asyncio
+import json
+import random
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from edited_projects import EMITTER, ETHER, Editor, Interrupted, every, on_event, open_editor
+from real_safe import RealSafe
+from shared_chain import SharedChain
+from typer.testing import CliRunner, Result
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.app import app
+from hourglass.client import Client
+from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence
+from hourglass.operations.closing.service import close_workflows
+from hourglass.operations.releases.rollback import roll_back
+from hourglass.operations.releases.switching import SwitchOptions
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
+from hourglass.operations.schedules.holds import is_held
+from hourglass.workflow.release import release_of
+from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.starting_event import decode_event_payload
+
+pytestmark = pytest.mark.processes
+
+HOUR_S = 3_600
+LIMITS = SpendingLimits(ETHER, 500 * 10**9)
+LOGGER_CODE = "0x6040600060003760005160206020a100"
+"""Logs the first word of its calldata as the topic, and the second as the data."""
+
+
+@pytest.fixture
+async def editor(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Editor]:
+    async with open_editor(shared_chain, tmp_path, monkeypatch) as opened:
+        yield opened
+
+
+async def run(editor: Editor, *words: str) -> Result:
+    arguments = [*words, "-n", str(editor.folder / "network.yaml")]
+    return await asyncio.to_thread(CliRunner().invoke, app, arguments, catch_exceptions=False)
+
+
+async def create_by_hand(editor: Editor, name: str) -> None:
+    creator = ScheduleCreator(editor.account, editor.account.address, name, LIMITS, ETHER)
+    await creator.create(WorkflowStartRules((build_schedule("9h"),)))
+
+
+async def test_a_switch_needs_consent_and_a_dry_run_shows_the_same_plan(
+    editor: Editor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await editor.publish({"stream": [every(1)]})
+    monkeypatch.chdir(editor.write({"stream": [every(1)]}, code=1))
+    publish = "release", "publish", "--force", "--mirror", *editor.mirrors, "-o", "json"
+    assert ((await run(editor, *publish)).exit_code, editor.sent) == (2, [])
+
+    dry = await run(editor, *publish, "--dry-run")
+    planned = json.loads(dry.stdout)
+    assert (dry.exit_code, editor.sent, planned["dry run"], planned["registered"]) == (0, [], True, False)
+    assert [step["step"].split()[0] for step in planned["plan"]] == ["Upload", "Register", "Hand"]
+    async with Client.from_network(editor.folder / "network.yaml") as client:
+        rollout = await client.publish(dry_run=True)
+    assert (list(rollout.plan), editor.sent) == ([(31_337, step["step"]) for step in planned["plan"]], [])
+
+    assert json.loads((await run(editor, *publish, "--yes")).stdout)["plan"] == planned["plan"]
+    assert editor.sent == ["announce", "registerWorkflow", "startNow", "cancel"]
+
+
+async def test_without_declarations_a_script_needs_yes_only_to_end_something(
+    editor: Editor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    editor.funding = "none"
+    publish = "release", "publish", "--force", "--mirror", *editor.mirrors
+    monkeypatch.chdir(editor.write({"job": [on_event(100), on_event(200)]}))
+    with monkeypatch.context() as terminal:
+        stdin = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True))
+        for module in ("release.app", "common.confirmation"):
+            terminal.setattr(f"hourglass.cli.{module}.sys", stdin)
+        terminal.setattr("typer.confirm", lambda *_, **__: False)
+        assert ((await run(editor, *publish)).exit_code, editor.sent) == (1, [])
+    assert (await run(editor, *publish, "--deposit", "1")).exit_code == 0
+    rows = json.loads((await run(editor, "schedule", "list", "-o", "json")).stdout)
+    assert sorted(row["filter"].split()[-1] for row in rows) == ["100", "200"]
+    editor.write({"job": [on_event(100)]})
+    assert ((await run(editor, *publish)).exit_code, editor.sent) == (2, [])
+
+
+@pytest.mark.parametrize("funding", ["none", "balance"])
+@pytest.mark.parametrize("is_aggregator_up", [True, False], ids=["served", "unserved"])
+async def test_each_event_starts_once_while_an_interrupted_publish_replaces_its_schedule(
+    editor: Editor, funding: str, is_aggregator_up: bool
+) -> None:
+    account, emitted, editor.funding = editor.account, list[bytes](), funding
+    other = TransactionSender(account.chain, editor.anvil.accounts[5])
+    listing = account.chain.machine.encode_call("setAggregators", [str(other.account.address)])
+    await account.send(CallContract(account.chain.state_machine, listing))
+    await editor.anvil.request("anvil_setCode", str(EMITTER), LOGGER_CODE)
+    await editor.publish({"job": [on_event(100)]}, deposit="1" if funding == "none" else None)
+
+    async def serve() -> None:
+        """Start events as an aggregator does."""
+        for overview in await editor.schedules():
+            assert overview.awaits is not None
+            for event in (await account.schedules.scan_events((overview.awaits,), None)).occurrences:
+                start = await account.schedules.prepare_start(event, other.account.address)
+                if isinstance(start, StartOccurrence):
+                    await other.send(start)
+
+    async def emit_and_interrupt() -> None:
+        call = CallContract(EMITTER, keccak(b"Requested(uint256)") + (300).to_bytes(32, "big"))
+        emitted.append((await other.send(call)).tx_hash)
+        if is_aggregator_up:
+            await serve()
+        if editor.sent[-1] in ("setLimits", "createForEventsFrom", "start"):
+            raise Interrupted
+
+    editor.after_transaction, switch = emit_and_interrupt, None
+    while switch is None:
+        assert len(emitted) < 20
+        with suppress(Interrupted):
+            switch = await editor.publish({"job": [on_event(200)]})
+    await serve()
+
+    events = [decode_event_payload(payload) for _, payload, _ in await editor.running("job")]
+    assert Counter(event.transaction_hash for event in events if event) == Counter(emitted)
+    old, new = await editor.schedules()
+    assert await editor.active() == {("job", 200): 1}
+    assert (old.balance_wei, old.sponsor, new.sponsor is not None) == (0, None, funding == "balance")
+
+
+async def test_an_edit_that_is_undone_after_an_interruption_ends_the_hold(editor: Editor) -> None:
+    await editor.publish({"job": [every(1)]})
+
+    async def stop_at_the_hold() -> None:
+        if editor.sent[-1] == "setLimits":
+            raise Interrupted
+
+    editor.after_transaction = stop_at_the_hold
+    with pytest.raises(Interrupted):
+        await editor.publish({"job": [every(2)]})
+    editor.after_transaction = None
+    await editor.publish({"job": [every(1)]})
+    (schedule,) = await editor.schedules()
+    assert (schedule.is_active, is_held(schedule.limits)) == (True, False)
+
+
+async def test_streams_and_watchers_follow_their_schedules_successor(editor: Editor) -> None:
+    first = await editor.publish({"stream": [every(1)], "keeper": [every(1, overlap="skip")]})
+    await editor.account.send_owner_call(first.schedules[1].address, "startNow")
+    second = await editor.publish({"stream": [every(2)], "keeper": [every(2, overlap="skip")]})
+    for name, schedule in zip(("stream", "keeper"), second.schedules, strict=True):
+        assert await editor.running(name) == [(schedule.address, b"", True)]
+
+    third = await editor.publish({"stream": [every(2, b"eth")], "keeper": []})
+    assert await editor.running("stream") == [(third.schedules[0].address, b"eth", True)]
+    assert await editor.running("keeper") == []
+    await roll_back(editor.account, None, None, SwitchOptions(force=True))
+    assert any("schedules of keeper were ended" in text for text in editor.notes.texts)
+
+
+async def test_an_unmarked_schedule_is_claimed_only_by_a_similar_trigger(editor: Editor) -> None:
+    account = editor.account
+    await editor.publish({"job": []})
+    now = (await account.chain.head()).timestamp
+    for timing in (build_schedule("1h"), build_schedule("5h", payload=b"own")):
+        terms = account.address, "job", timing, LIMITS, now, ETHER
+        await account.send(account.schedules.build_create_timed_schedule_call(*terms))
+    await editor.publish({"job": [every(2)]})
+    assert await editor.active() == {("job", 2 * HOUR_S, b""): 1, ("job", 5 * HOUR_S, b"own"): 1}
+    assert sum("hourglass schedule delete" in text for text in editor.notes.texts) == 1
+
+
+async def test_a_safe_replaces_a_schedule_atomically_and_cancels_in_a_later_part(editor: Editor) -> None:
+    chain, safe = editor.account.chain, await RealSafe.deploy(editor.anvil)
+    allow = chain.machine.encode_call("authorizeWorkflowCreator", str(safe.address), True)
+    await editor.account.send(CallContract(chain.state_machine, allow))
+    async with Client.from_network(editor.folder / "network.yaml") as client:
+
+        async def publish(workflows: dict[str, list[str]]) -> list[list[str]]:
+            async with client.as_safe(safe.address, editor.folder) as batches:
+                await client.publish(editor.write(workflows), force=True, mirrors=editor.mirrors)
+            for batch in batches:
+                await safe.execute_file(batch.file)
+            return [[call.function for call in batch.calls] for batch in batches]
+
+        await publish({"keeper": [every(1, overlap="skip")], "stream": [every(1)]})
+        watching = editor.account.schedules.build_owner_call(
+            (await editor.schedules())[0].schedule, "startNow"
+        )
+        await safe.execute([(watching.to, 0, watching.data)])
+        first, *later = await publish({"keeper": [every(2, overlap="skip")]})
+        assert (first.count("create"), first.count("setLimits"), "cancel" in first) == (1, 2, False)
+        assert [part.count("cancel") for part in later] == [1, 1]
+        assert await publish({"keeper": [every(2, overlap="skip")]}) == []
+    assert await editor.active() == {("keeper", 2 * HOUR_S, b""): 1}
+    assert await editor.running("keeper", safe.address) == [
+        ((await editor.schedules())[-1].schedule, b"", True)
+    ]
+    assert await editor.running("stream", safe.address) == []
+
+
+def choose_trigger(chance: random.Random, name: str) -> tuple[str, tuple[Any, ...]]:
+    """Return a trigger's code, and the terms that `Editor.active` must find for it."""
+    kind = chance.choice(["time", "event", "result"]) if name.startswith("job") else "time"
+    if kind == "event":
+        return on_event(at_least := chance.choice([0, 100, 200])), (at_least,)
+    if kind == "result":
+        return 'after("job_other", "job_other_run")', ("result of job_other: job_other_run",)
+    hours, payload = chance.choice([1, 2, 3]), chance.choice([b"", b"a"])
+    return every(hours, payload, "skip" if name.startswith("keeper") else "start"), (hours * HOUR_S, payload)
+
+
+def edit(chance: random.Random, project: dict[str, dict[str, tuple[Any, ...]]]) -> None:
+    """Add, remove or rename a workflow, or add, remove or change a trigger. The first workflow stays."""
+    name = f"{chance.choice(['job', 'stream', 'keeper'])}_{chance.randrange(2)}"
+    if name in project and chance.random() < 0.5:
+        triggers = project.pop(name)
+        if chance.random() < 0.5:
+            project.setdefault(f"{name[:-1]}{1 - int(name[-1])}", triggers)
+        return
+    name = name if chance.random() < 0.4 else chance.choice(list(project))
+    triggers = project.setdefault(name, {})
+    if triggers and chance.random() < 0.7:
+        del triggers[chance.choice(list(triggers))]
+    if chance.random() < 0.8:
+        triggers.update([choose_trigger(chance, name)])
+
+
+async def require_match(
+    editor: Editor, project: dict[str, dict[str, tuple[Any, ...]]], digest: bytes
+) -> None:
+    """Check that the chain runs what the project declares, and that the account's other schedules are untouched."""
+    account = editor.account
+    declared = Counter((name, *terms) for name, triggers in project.items() for terms in triggers.values())
+    others = Counter([("job_other", HOUR_S, b""), ("job_first", 9 * HOUR_S, b"")])
+    assert await editor.active() == declared + others
+    for each in await editor.schedules():
+        is_funded = each.balance_wei > 0 or each.sponsor is not None
+        assert is_funded == each.is_active
+        assert not (each.is_active and is_held(each.limits))
+    for name in project:
+        latest = await account.chain.latest_workflow(account.address, name)
+        assert latest is not None
+        assert release_of(latest.definition) == digest
+    for name in ("stream_0", "stream_1", "keeper_0", "keeper_1"):
+        payloads = {payload for _, payload in project.get(name, {}).values()}
+        running = await editor.running(name)
+        assert all(is_latest and payload in payloads for _, payload, is_latest in running), (name, running)
+        if name.startswith("stream") and editor.funding != "none":
+            assert sorted(payload for _, payload, _ in running) == sorted(payloads), name
+
+
+SOAK = [pytest.mark.soak, pytest.mark.timeout(900)]
+
+
+@pytest.mark.parametrize(
+    ("seed", "rounds"), [(2, 3), *(pytest.param(seed, 12, marks=SOAK) for seed in range(3, 15))]
+)
+async def test_after_any_edits_the_chain_runs_what_is_declared_and_closing_leaves_no_money(
+    editor: Editor, seed: int, rounds: int
+) -> None:
+    chance, account = random.Random(seed), editor.account
+    editor.funding = ("none", "own deposits", "balance")[seed % 3]
+    deposit = "2" if editor.funding == "none" else None
+    await editor.publish({"job_other": [every(1)]}, deposit=deposit)
+    await editor.publish({"job_first": []})
+    await create_by_hand(editor, "job_first")
+    project: dict[str, dict[str, tuple[Any, ...]]] = {"job_first": {}}
+
+    async def interrupt_sometimes() -> None:
+        if chance.random() < 0.15:
+            raise Interrupted
+
+    for code in range(rounds):
+        for _ in range(chance.randint(1, 5)):
+            edit(chance, project)
+        workflows, switch = {name: list(triggers) for name, triggers in project.items()}, None
+        editor.after_transaction = interrupt_sometimes
+        while switch is None:
+            with suppress(Interrupted):
+                switch = await editor.publish(workflows, code, deposit=deposit)
+        editor.after_transaction = None
+        await require_match(editor, project, switch.digest)
+        again = await editor.publish(workflows, code, deposit=deposit)
+        assert (again.declared.steps, editor.sent) == ([], [])
+        for each in await editor.schedules():
+            if (
+                each.is_active
+                and each.workflow.startswith("keeper")
+                and not await editor.running(each.workflow)
+            ):
+                await account.send_owner_call(each.schedule, "startNow")
+
+    closer = replace(account, project=editor.folder / "project")
+    await close_workflows(closer, folder=closer.project)
+    assert await editor.active() == {("job_other", HOUR_S, b""): 1}
+    closing = await close_workflows(closer, ["job_other"])
+    for _ in range(3):
+        if closing.pending:
+            await editor.anvil.mine_at((closing.collect_at or (await account.chain.head()).timestamp) + 1)
+            closing = await close_workflows(closer, folder=closer.project)
+    assert (closing.pending, closing.kept, closing.failures) == ((), (), ())
+    vault = await AtCostVault.current(account.chain)
+    assert vault is not None
+    standing = await vault.account(account.address)
+    assert (standing.balance, standing.running, await vault.credit(None, account.address)) == (0, 0, 0)
+    for each in await editor.schedules():
+        assert (each.is_active, each.balance_wei, await vault.credit(None, each.schedule)) == (False, 0, 0)
