@@ -309,7 +309,9 @@ async def test_a_workflow_without_a_schedule_and_an_unknown_spender_each_keep_th
     assert await ether_in(author, vault) == [0, 0, 0]
 
 
-@pytest.mark.parametrize("install", [install_vault, install_earlier_vault])
+@pytest.mark.parametrize(
+    "install", [install_vault, pytest.param(install_earlier_vault, marks=pytest.mark.soak)]
+)
 async def test_a_deleted_schedule_shows_its_refunds_until_they_are_collected(
     author: Author, install: Any
 ) -> None:
