@@ -140,7 +140,7 @@ SECTIONS = {
     "Diagnostics": {
         "status": CommandEntry(
             "hourglass.cli.executions.status:status",
-            "List executions, or show one execution's phases with their state, signers, stake and transactions.",
+            "Show whether a project's services work and list executions, or show one execution's phases.",
         ),
         "why": CommandEntry(
             "hourglass.cli.executions.why:why",

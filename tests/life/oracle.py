@@ -5,6 +5,7 @@
 3. Once the obstacle ends, the work is done within RESUME_S more.
 4. Every alert has a cause.
 5. Operators are paid without sending a transaction (`pay.py`).
+6. `hourglass status` says what is true (`status.py`).
 
 One loss is a stated limit, and is counted as "expired": an event that a missed table delays for more than a day.
 """
@@ -83,6 +84,8 @@ SOURCES_DOWN = Cause(
     STALL,
     is_obstacle=True,
 )
+RISKS = (TABLE_LATE, DEPOSIT_LOW, GAS_ABOVE_CAP, RESERVE_LOW)
+"""The causes that will stop a service if they last."""
 
 
 @dataclass

@@ -32,6 +32,7 @@ from life.launch import (
 )
 from life.nodes import AGGREGATOR_ACCOUNTS, OPERATOR_KEYS, Aggregator, Operator
 from life.services import HALT, SERVICES
+from life.status import Status
 
 TOLERATED_TABLE_AGE_S = WEEK + DAY + 2 * HOUR
 """A table that is a day late is no obstacle, whatever the template."""
@@ -59,6 +60,7 @@ class World:
         longest_s = max(phase.timeout_s for phase in self.service.project.workflow.compile().phases)
         self.usable_table_age_s = max(TOLERATED_TABLE_AGE_S, STALENESS_S - longest_s)
         self._firing = set()
+        self.status = Status(self)
 
     # ── For events ──
 
@@ -121,6 +123,8 @@ class World:
         if now() >= self.woke_at + quiet.WAKE_S:
             is_last = quiet.skippable_s(self)
             await self._evaluate_alerts(self.machines if is_last or slot % MINUTE == 0 else self.aggregators)
+            if now() >= LAUNCHED_S and (is_last or self.status.is_due):
+                await self.status.read()
             if is_last and (seconds := quiet.skippable_s(self)):
                 self._skip(seconds)
 
@@ -196,6 +200,7 @@ class World:
             service.works, service.within_s, service.unwanted, self.periods, self.alerts.firings, end
         )
         pay.judge(self, verdict)
+        self.status.judge(verdict)
         for time, text in self.crashes:
             verdict.add_fault("node errors", time, text)
         verdict.counts.update({"top-ups": self.author.top_ups, "simulated s": end - self.skipped_s})

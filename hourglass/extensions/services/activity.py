@@ -10,6 +10,7 @@ from hourglass.extensions.services.funds import VAULT
 from hourglass.extensions.services.receivers import ReceiverReader
 from hourglass.extensions.services.runs import MACHINE, Start
 from hourglass.extensions.services.sources import Window, fields_of
+from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.schedules import DAY_S
 
@@ -96,12 +97,14 @@ async def _current_vault(window: Window) -> Address | None:
 async def _charges(
     window: Window, vault: Address, creator: Address, starts: Sequence[Start], schedules: Collection[Address]
 ) -> AsyncIterator[tuple[int, int]]:
-    own = {start.execution for start in starts}
+    own, throttle = {start.execution for start in starts}, LoopThrottle()
     for event, signs in CHARGES.items():
         for log in await window.logs(VAULT, vault, event):
             if log.topics[1] in own:
+                await throttle.pause()
                 fields = fields_of(VAULT, log)
                 yield log.block, sum(sign * fields[name] for name, sign in signs.items())
     for log in await window.logs(VAULT, vault, "Spent", creator):
+        await throttle.pause()
         if (fields := fields_of(VAULT, log))["spender"] in schedules:
             yield log.block, fields["amount"]

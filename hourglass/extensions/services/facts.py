@@ -87,6 +87,7 @@ class Receiver:
     obstacles: tuple[Obstacle, ...] = ()
     undelivered: Undelivered | None = None
     feed: FeedFacts | None = None
+    is_on_source: bool = True
     needs_confirmations: bool = False
 
 

@@ -46,7 +46,12 @@ class ReceiverReader:
         receivers = []
         for index, phase in enumerate(self.latest.definition.phases):
             if (consumer := await self._consumer_of(self.latest, PhaseIndex(index))) is not None:
-                receiver = Receiver(self.window.chain.chain_id, consumer.account, PhaseIndex(index))
+                receiver = Receiver(
+                    self.window.chain.chain_id,
+                    consumer.account,
+                    PhaseIndex(index),
+                    is_on_source=self._is_source,
+                )
                 receiver = await (
                     self._add_feed(receiver) if phase.is_stream else self._add_deliveries(receiver, consumer)
                 )

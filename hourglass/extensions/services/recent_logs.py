@@ -16,6 +16,8 @@ from hourglass.workflow.schedules import DAY_S
 MAX_QUERIES = 256
 MAX_LOGS = 10_000
 """The most logs of one query that are read and kept. The latest ones are kept."""
+MAX_KEPT_LOGS = 50_000
+"""The most logs of all queries together."""
 MAX_TIMES = 4_096
 
 Query = tuple[Address, tuple[bytes | None, ...]]
@@ -33,7 +35,8 @@ class RecentLogs:
     """A cache of one chain's logs and block times. Every coroutine may raise ChainError."""
 
     chain: Chain
-    _scans: BoundedCache[Query, _Scan] = field(default_factory=partial(BoundedCache, MAX_QUERIES))
+    _scans: dict[Query, _Scan] = field(default_factory=dict)
+    """The least recently used query comes first."""
     _times: BoundedCache[int, int] = field(default_factory=partial(BoundedCache, MAX_TIMES))
     _day_starts: BoundedCache[int, BlockNumber] = field(default_factory=partial(BoundedCache, MAX_QUERIES))
     _size: RangeSize = field(default_factory=sparse_search_range_size)
@@ -55,7 +58,13 @@ class RecentLogs:
             if len(found := (*logs, *found)) >= MAX_LOGS:
                 break
         found = (*kept, *found)[-MAX_LOGS:]
-        self._scans.put_most_recent(query, _Scan(first, head.number, found))
+        self._scans.pop(query, None)
+        self._scans[query] = _Scan(first, head.number, found)
+        while (
+            len(self._scans) > MAX_QUERIES
+            or sum(len(scan.logs) for scan in self._scans.values()) > MAX_KEPT_LOGS
+        ):
+            del self._scans[next(iter(self._scans))]
         return found
 
     async def time_of(self, number: int, head: Block) -> int:

@@ -8,7 +8,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from hourglass.certificate.table_rule import judge_table
+from hourglass.common.amounts import format_gwei
+from hourglass.extensions.schedules.contracts.budget import DELIVERY_GAS
 from hourglass.extensions.schedules.contracts.status import (
+    BALANCE_ADVICE,
+    BUDGET_ADVICE,
     LOW_DEPOSIT_WARNING_S,
     describe_schedule,
     format_ether,
@@ -120,6 +124,20 @@ def _judge_trigger(facts: ServiceFacts, trigger: Trigger, state: ServiceState) -
         detail = f"The creator does not trust its schedule {schedule.schedule} to start executions."
         advice = "Run `hourglass release publish` again, which authorizes the project's schedules."
         yield _problem(state, Reason.START_UNAUTHORIZED, detail, advice)
+    if (
+        (limits := schedule.limits)
+        and schedule.usage
+        and schedule.usage.gas_price_wei >= limits.max_gas_price_wei
+    ):
+        detail = (
+            f"Gas costs more than the {format_gwei(limits.max_gas_price_wei)} that its schedule pays at most."
+        )
+        advice = (
+            f"Wait for cheaper gas, or run `hourglass schedule limit {schedule.schedule} --max-gas-price …`. If "
+            "`hourglass release publish` was interrupted, run it again."
+        )
+        yield _problem(state, Reason.SCHEDULE_UNPAID, detail, advice)
+        return
     # An occurrence that waits for the previous execution is not missed, and must not hide a lack of funds.
     waiting = (
         schedule if schedule.next_at is None else replace(schedule, next_at=max(schedule.next_at, facts.now))
@@ -156,6 +174,18 @@ def _judge_table(use: TableUse, start_state: ServiceState) -> Iterator[ServicePr
 
 
 def _judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    # A running execution has locked the gas of its results, but not that of their delivery.
+    has_deliveries = any(each.is_on_source and each.feed is None for each in facts.receivers)
+    for schedule in (trigger.schedule for trigger in facts.triggers if has_deliveries and _running(facts)):
+        if (payer := schedule.sponsor) is None or schedule.usage is None:
+            continue
+        if payer.available < (cost_wei := max(1, DELIVERY_GAS * schedule.usage.gas_price_wei)):
+            is_empty = payer.balance < cost_wei
+            left = "the balance" if is_empty else "the rest of today's budget"
+            detail = f"A delivery costs about {format_ether(cost_wei)}, but {left} is {format_ether(payer.available)}."
+            yield _problem(
+                UNHEALTHY, Reason.BALANCE_SPENT, detail, BALANCE_ADVICE if is_empty else BUDGET_ADVICE
+            )
     for funds in facts.funds or ():
         until = funds.lasts_until
         if funds.kind == "gas deposit" and until is not None and until <= facts.now + LOW_DEPOSIT_WARNING_S:

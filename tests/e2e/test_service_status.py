@@ -1,0 +1,201 @@
+"""`hourglass status` names each way in which a service on real nodes is broken. Run with -s to see its output."""
+
+import asyncio
+import json
+import signal
+import subprocess
+from contextlib import contextmanager
+from pathlib import Path
+
+import httpx
+import pytest
+import yaml
+from closed_port import CLOSED_URL
+from commands import local_network, run
+from forked import hourglass_program
+from waiting import TIMEOUT_S, eventually
+from webhook_receiver import TOKEN, open_pager
+
+from hourglass.client import Client, ServiceState
+from hourglass.common.keccak import keccak
+
+pytestmark = [pytest.mark.network, pytest.mark.timeout(10 * TIMEOUT_S)]
+
+REVERTING_CODE = "0x5f5ffd"
+
+
+class Author:
+    """An author's project, with a network file that has no token."""
+
+    def __init__(self, shell):
+        self.shell, self.settings = shell, yaml.safe_load(shell.network_file.read_text("utf-8"))
+        self.settings.pop("token_file", None)
+        self.file = self.write_network("author.yaml")
+
+    def write_network(self, name, **changes):
+        path = self.shell.network_file.resolve().with_name(name)
+        path.write_text(yaml.safe_dump(self.settings | changes), "utf-8")
+        return str(path)
+
+    def address(self, name):
+        return json.loads((self.shell.folder / "addresses.json").read_text("utf-8"))["31337"][name]
+
+    def rpc(self, method, *parameters):
+        request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
+        return httpx.post(self.settings["chain"]["rpc_url"], json=request, trust_env=False).json()["result"]
+
+    def do(self, *arguments):
+        finished = self.shell.run(*arguments)
+        assert finished.returncode == 0, finished.stdout + finished.stderr
+
+    async def expect(self, title, state, reason=None, file=None):
+        """Wait for a verdict, check the exit code and the first lines, and return the verdict."""
+        network, seen = ("--network", file or self.file), []
+
+        async def matches():
+            finished = await asyncio.to_thread(self.shell.run, "status", "--check", "-o", "json", *network)
+            assert finished.stdout, finished.stderr
+            (health,) = json.loads(finished.stdout)
+            assert finished.returncode == (health["state"] != "healthy")
+            seen[:] = [health]
+            reasons = [problem["reason"] for problem in health["problems"] if problem["state"] == state]
+            return health["state"] == state and (reason is None or reason in reasons)
+
+        await eventually(matches, title or state, details=lambda: json.dumps(seen, indent=1))
+        if title:
+            finished = self.shell.run("status", *network)
+            assert finished.returncode == 0, finished.stderr
+            paragraph = finished.stdout.split("\n\n")[0]
+            assert paragraph.splitlines()[0].endswith(": " + state.replace("_", " "))
+            print(f"\n# {title}\n{paragraph}")  # noqa: T201
+        return seen[0]
+
+    @contextmanager
+    def replacing_code(self, name):
+        address = self.address(name)
+        code = self.rpc("eth_getCode", address, "latest")
+        self.rpc("anvil_setCode", address, REVERTING_CODE)
+        yield
+        self.rpc("anvil_setCode", address, code)
+
+    def open_auction(self):
+        data = keccak(b"open(uint256)")[:4] + (1).to_bytes(32)
+        sender = self.rpc("eth_accounts")[-1]
+        self.rpc(
+            "eth_sendTransaction", {"from": sender, "to": self.address("Target"), "data": "0x" + data.hex()}
+        )
+
+
+def create_project(folder, template, *edits):
+    assert run("new", "service", "--template", template, cwd=folder).returncode == 0
+    project = folder / "service"
+    if template == "keeper":
+        (project / "story.py").unlink()
+    code = (project / "workflow.py").read_text("utf-8")
+    for old, new in edits:
+        assert old in code
+        code = code.replace(old, new)
+    (project / "workflow.py").write_text(code, "utf-8")
+    return project
+
+
+async def test_status_names_each_way_in_which_a_keeper_breaks_and_sees_it_recover(tmp_path: Path) -> None:
+    edits = ('interval="1m"', 'interval="2s"'), ("depth=3", "max_backoff=0"), ('every("1m")', 'every("10s")')
+    project = create_project(tmp_path, "keeper", *edits)
+    with local_network(project, operators=1, fees=True, options=("--block-time", "0.5")) as shell:
+        author = Author(shell)
+        author.open_auction()
+
+        async def has_acted():
+            return (await author.expect("", "healthy"))["last_effect"]
+
+        await eventually(has_acted, "the first upkeep")
+        health = await author.expect("It works", "healthy")
+        assert health["as_of"] - health["last_check"] < 30
+        assert {funds["kind"] for funds in health["funds"]} == {"balance", "locked"}
+        async with Client.from_network(author.file) as client:
+            own = await client.health("service")
+        assert (own.state, own.last_effect.at) == (ServiceState.HEALTHY, health["last_effect"]["at"])
+        (schedule,) = (row["schedule"] for row in shell.ask("schedule", "list"))
+
+        await author.expect(
+            "No aggregator responds",
+            "unknown",
+            "health_unknown",
+            author.write_network("silent.yaml", aggregators=[CLOSED_URL]),
+        )
+
+        author.do("schedule", "pause", schedule)
+        await author.expect("The schedule is paused", "at_risk", "service_stopped")
+        author.do("schedule", "resume", schedule)
+
+        author.do("schedule", "limit", schedule, "--max-gas-price", "0.000000001")
+        await author.expect("Gas costs more than the schedule pays", "at_risk", "schedule_unpaid")
+        author.do("schedule", "limit", schedule, "--max-gas-price", "500")
+
+        author.do("fees", "withdraw")
+        await author.expect("The balance is empty", "unhealthy", "balance_spent")
+        author.do("fees", "deposit", "0.005")
+        await author.expect("The balance is low", "at_risk", "schedule_runs_dry")
+        author.do("fees", "deposit", "1")
+
+        author.do("admin", "pause", "--yes")
+        await author.expect("The state machine is paused", "unhealthy", "paused")
+        author.do("admin", "unpause", "--yes")
+
+        with author.replacing_code("Target"):
+            health = await author.expect(
+                "The handler raises on every operator", "unhealthy", "stream_stalled"
+            )
+            assert "handler_failed" in health["problems"][0]["detail"]
+        await author.expect("", "healthy")
+
+        with author.replacing_code("Forwarder"):
+            author.open_auction()
+            await author.expect("Every action reverts", "unhealthy", "consumer_failed")
+            await check_webhook(author)
+        await author.expect("", "healthy")
+
+        author.do("guardian", "stop", "--yes")
+        await author.expect("The guardian has stopped deliveries", "unhealthy", "guard_stopped")
+
+        author.do("release", "close", "--yes")
+        await author.expect("The service is closed", "unhealthy", "service_stopped")
+
+
+async def check_webhook(author):
+    token = author.shell.file("token", TOKEN)
+    async with open_pager() as pager:
+        options = "--webhook", pager.url, "--webhook-token-file", token, "--network", author.file
+        process = await asyncio.create_subprocess_exec(
+            hourglass_program(), "status", *options, cwd=author.shell.folder, stdout=subprocess.DEVNULL
+        )
+        try:
+            await pager.until(lambda pager: bool(pager.told("HourglassServiceUnhealthy")))
+        finally:
+            process.send_signal(signal.SIGINT)
+            await process.wait()
+    ((status, alert),) = pager.told("HourglassServiceUnhealthy")
+    assert (status, alert["labels"]["service"]) == ("firing", "service")
+    assert alert["annotations"]["reason"].startswith("consumer_failed")
+
+
+async def test_status_follows_an_oracles_feeds_and_money_on_two_chains(tmp_path: Path) -> None:
+    project = create_project(tmp_path, "price-oracle")
+    with local_network(project, operators=1, chains=2, fees=True, options=("--block-time", "0.5")) as shell:
+        author = Author(shell)
+
+        async def has_updated():
+            return (await author.expect("", "healthy"))["last_effect"]
+
+        await eventually(has_updated, "the first update")
+        health = await author.expect("The oracle works", "healthy")
+        assert "gas deposit" in {funds["kind"] for funds in health["funds"]}
+        (destination,) = author.settings["chains"]
+        file = author.write_network("down.yaml", chains=[destination | {"rpc_url": CLOSED_URL}])
+        health = await author.expect(
+            "The destination chain is unreachable", "unknown", "health_unknown", file
+        )
+        assert health["funds"] is None
+        author.do("gas", "withdraw")
+        await author.expect("The gas deposit is empty", "unhealthy", "feed_unpaid")

@@ -1,0 +1,348 @@
+"""The pure verdict on a service, and the alerts that follow from it."""
+
+from dataclasses import replace
+
+import pytest
+from samples import phase, streaming
+
+from hourglass.certificate.table_rule import TableFacts, TableLimits
+from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.cli.common.schedule_rows import schedule_state
+from hourglass.cli.executions.services import format_services
+from hourglass.extensions.schedules.contracts.budget import Usage
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.extensions.schedules.contracts.status import PossibleStart
+from hourglass.extensions.services.facts import (
+    FeedFacts,
+    Obstacle,
+    OperatorPresence,
+    PhaseEnd,
+    Receiver,
+    Run,
+    ServiceFacts,
+    TableUse,
+    Trigger,
+    Undelivered,
+)
+from hourglass.extensions.services.health import ServiceEffect, ServiceFunds, ServiceState
+from hourglass.extensions.services.verdict import judge_service
+from hourglass.monitoring.alerts.alert_group import webhook_payload
+from hourglass.operations.services.alerting import ServiceAlerts
+from hourglass.reasons import Reason
+from hourglass.records.progress import parse_progress
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.events import PhaseCompleted, PhaseStarted
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
+from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.schedules import RecentSpending
+
+NOW, HOUR, DAY, ETHER, GWEI = 1_800_000_000, 3_600, 86_400, 10**18, 10**9
+CREATOR, SCHEDULE, CONSUMER = (Address(bytes([number]) * 20) for number in (1, 2, 3))
+DEFINITION = WorkflowDefinition("keeper", (streaming(name="due"), phase(name="perform", dependencies=(0,))))
+VERSION = RegisteredWorkflow(b"\x04" * 32, CREATOR, 2, bytes(32), CREATOR, (), DEFINITION)
+OVERVIEW = ScheduleOverview(
+    SCHEDULE,
+    CREATOR,
+    CREATOR,
+    "keeper",
+    NOW + 60,
+    False,
+    ETHER,
+    limits=SpendingLimits(ETHER, 500 * GWEI),
+    usage=Usage(NOW, None, RecentSpending(0, 0, 0, 0), ETHER, GWEI),
+    start_wei=ETHER // 10,
+)
+RECEIVER = Receiver(1, CONSUMER, 1, ServiceEffect(NOW - HOUR, "delivered"))
+FEED = Receiver(1, CONSUMER, 0, ServiceEffect(NOW - 600, "updated"), feed=FeedFacts(HOUR, False))
+TABLE = TableFacts(
+    as_of=NOW,
+    timestamp=NOW - DAY,
+    latest=NOW - DAY,
+    total_stake=100,
+    staleness_s=12 * DAY,
+    interval_s=7 * DAY,
+)
+
+
+def run_of(number, *statuses, status=ExecutionStatus.RUNNING, version=VERSION, at=NOW - HOUR):
+    execution, phases, completions = bytes([number]) * 32, {}, {}
+    for index, each in enumerate(statuses):
+        deadline = NOW + DAY if each is PhaseStatus.ACTIVE else at
+        started = PhaseStarted(execution, index, 1, OperatorSetId(CREATOR, 1), 0, deadline, bytes(32))
+        completed = None
+        if each is PhaseStatus.COMPLETED:
+            completed, completions[index] = (
+                PhaseCompleted(execution, index, 1, 0, (7).to_bytes(32), 1, 1, CREATOR),
+                PhaseEnd(1, at),
+            )
+        phases[index] = PhaseState(each, started, completed)
+    return Run(
+        ExecutionState(execution, version.workflow_id, SCHEDULE, b"", status, phases),
+        version,
+        at,
+        at,
+        completions,
+    )
+
+
+def report(*reasons, run=1, index=0, age=5, chain_time=NOW):
+    problems = [{"reason": reason.code, "detail": reason.summary} for reason in reasons]
+    entry = {
+        "execution": "0x" + f"{run:02x}" * 32,
+        "phase": index,
+        "checked_s_ago": age,
+        "problems": problems,
+    }
+    return {"chain_time": chain_time, "phases": [entry]}
+
+
+def trigger(**changes):
+    return (Trigger(replace(OVERVIEW, **changes)),)
+
+
+WATCHING = run_of(1, PhaseStatus.ACTIVE)
+DONE = run_of(2, PhaseStatus.COMPLETED, PhaseStatus.COMPLETED, status=ExecutionStatus.COMPLETED)
+ACTION_FAILED = run_of(3, PhaseStatus.COMPLETED, PhaseStatus.TIMED_OUT, status=ExecutionStatus.FAILED)
+STREAM_FAILED = run_of(4, PhaseStatus.TIMED_OUT, status=ExecutionStatus.FAILED)
+NO_PHASES = {"chain_time": NOW, "phases": []}
+HEALTHY = ServiceFacts(
+    name="keeper",
+    creator=CREATOR,
+    now=NOW,
+    expects_schedule=True,
+    latest=VERSION,
+    searched_since=NOW - 7 * DAY,
+    triggers=trigger(),
+    runs=(WATCHING, DONE),
+    receivers=(RECEIVER,),
+    tables=(TableUse("Phase 'due'", TABLE, TableLimits(needed_s=2 * DAY), is_for_start=True),),
+    funds=(ServiceFunds(1, "schedule deposit", SCHEDULE, ETHER, lasts_until=NOW + 50 * DAY),),
+    reports=(report(),),
+    presence=OperatorPresence(True, ""),
+)
+WAITING = {"runs": (DONE,), "reports": (NO_PHASES,)}
+"""The changes for a service between two executions."""
+
+
+def undelivered(age, **changes):
+    return (replace(RECEIVER, undelivered=Undelivered(bytes(32), NOW - age, **changes)),)
+
+
+def table(limits=None, **changes):
+    return (TableUse("Phase 'perform'", replace(TABLE, **changes), limits or TableLimits()),)
+
+
+CASES = {
+    "a ticking watcher": ({}, "healthy", None),
+    "between executions": (WAITING, "healthy", None),
+    "not published": ({"latest": None}, "unhealthy", "service_stopped"),
+    "chain unreadable": ({"latest": None, "unread": ("Down.",)}, "unknown", "health_unknown"),
+    "one part unreadable": ({"unread": ("Down.",)}, "unknown", "health_unknown"),
+    "unreadable and broken": ({"unread": ("Down.",), "is_paused": True}, "unhealthy", "paused"),
+    "no aggregator": ({"reports": ()}, "unknown", "health_unknown"),
+    "lagging aggregator": ({"reports": (report(chain_time=NOW - HOUR),)}, "unknown", "health_unknown"),
+    "no first tick": ({"reports": (report(age=None),)}, "unknown", "health_unknown"),
+    "report on another execution": ({"reports": (report(run=9),)}, "unknown", "health_unknown"),
+    "report on a phase that does not exist": ({"reports": (report(index=70),)}, "unknown", "health_unknown"),
+    "no bus between executions": (
+        WAITING | {"presence": OperatorPresence(None, "Down.")},
+        "unknown",
+        "health_unknown",
+    ),
+    "no bus while ticking": ({"presence": None}, "healthy", None),
+    "operators offline": (
+        WAITING | {"presence": OperatorPresence(False, "None.")},
+        "unhealthy",
+        "operator_absent",
+    ),
+    "one operator absent": ({"reports": (report(Reason.OPERATOR_ABSENT),)}, "healthy", None),
+    "stalled": ({"reports": (report(Reason.STREAM_STALLED),)}, "unhealthy", "stream_stalled"),
+    "stalled on one aggregator": ({"reports": (report(Reason.STREAM_STALLED), report())}, "healthy", None),
+    "disarmed on one aggregator": (
+        {"reports": (report(), report(Reason.STREAM_DISARMED, age=9))},
+        "unhealthy",
+        "stream_disarmed",
+    ),
+    "stale key": ({"reports": (report(Reason.KEY_STALE),)}, "at_risk", "key_stale"),
+    "action failed": ({"runs": (WATCHING, ACTION_FAILED, DONE)}, "unhealthy", "quorum_not_reached"),
+    "action worked since": ({"runs": (WATCHING, DONE, ACTION_FAILED)}, "healthy", None),
+    "failure of an earlier version": (
+        {"runs": (WATCHING, replace(ACTION_FAILED, version=replace(VERSION, workflow_id=bytes(32))))},
+        "healthy",
+        None,
+    ),
+    "stream failed and ticks again": ({"runs": (WATCHING, STREAM_FAILED)}, "healthy", None),
+    "stream failed": (WAITING | {"runs": (STREAM_FAILED,)}, "unhealthy", "quorum_not_reached"),
+    "delivery reverts": (
+        {"receivers": undelivered(1, refusal=Obstacle(Reason.CONSUMER_FAILED, "No."))},
+        "unhealthy",
+        "consumer_failed",
+    ),
+    "delivery on its way": ({"receivers": undelivered(30)}, "healthy", None),
+    "delivery overdue": ({"receivers": undelivered(600)}, "unhealthy", "delivery_overdue"),
+    "delivery awaits finality": ({"receivers": undelivered(HOUR, awaits_finality=True)}, "healthy", None),
+    "current feed": ({"receivers": (FEED,)}, "healthy", None),
+    "halted feed": ({"receivers": (replace(FEED, feed=FeedFacts(HOUR, True)),)}, "unhealthy", "feed_halted"),
+    "old feed": ({"receivers": (replace(FEED, feed=FeedFacts(300, False)),)}, "unhealthy", "feed_overdue"),
+    "feed never updated": ({"receivers": (replace(FEED, last_effect=None),)}, "unhealthy", "feed_overdue"),
+    "deposit below a start": (
+        WAITING | {"triggers": trigger(balance_wei=ETHER // 100)},
+        "unhealthy",
+        "schedule_unpaid",
+    ),
+    "deposit below the next start": (
+        {"triggers": trigger(balance_wei=ETHER // 100)},
+        "at_risk",
+        "schedule_unpaid",
+    ),
+    "daily limit reached": (
+        WAITING | {"triggers": trigger(spent_today_wei=ETHER)},
+        "unhealthy",
+        "schedule_unpaid",
+    ),
+    "limit renews before the start": (
+        WAITING | {"triggers": trigger(spent_today_wei=ETHER, next_at=NOW + DAY)},
+        "healthy",
+        None,
+    ),
+    "empty balance": (
+        WAITING | {"triggers": trigger(sponsor=PayerAccount(0, ETHER, 0, 0), can_pay=False)},
+        "unhealthy",
+        "balance_spent",
+    ),
+    "no budget for a watcher's delivery": (
+        {"triggers": trigger(sponsor=PayerAccount(ETHER, ETHER, ETHER, 1))},
+        "unhealthy",
+        "balance_spent",
+    ),
+    "funds end tomorrow": ({"triggers": trigger(lasts_until=NOW + DAY)}, "at_risk", "schedule_runs_dry"),
+    "gas deposit ends tomorrow": (
+        {"funds": (ServiceFunds(1, "gas deposit", CONSUMER, 1, True, NOW + DAY),)},
+        "at_risk",
+        "feed_unpaid",
+    ),
+    "gas above the cap": (
+        WAITING | {"triggers": trigger(limits=SpendingLimits(ETHER, GWEI))},
+        "unhealthy",
+        "schedule_unpaid",
+    ),
+    "paused schedule": (WAITING | {"triggers": trigger(is_paused=True)}, "unhealthy", "service_stopped"),
+    "closed": (WAITING | {"triggers": trigger(next_at=None)}, "unhealthy", "service_stopped"),
+    "on demand": (WAITING | {"triggers": (), "expects_schedule": False}, "idle", None),
+    "untrusted schedule": (
+        WAITING | {"triggers": (Trigger(OVERVIEW, False),)},
+        "unhealthy",
+        "start_unauthorized",
+    ),
+    "start waits for the execution": (
+        {
+            "triggers": (
+                Trigger(
+                    replace(OVERVIEW, next_at=NOW - DAY), True, PossibleStart(NOW - DAY), "StillRunning(0x01)"
+                ),
+            )
+        },
+        "healthy",
+        None,
+    ),
+    "nobody starts it": (
+        WAITING | {"triggers": (Trigger(OVERVIEW, True, PossibleStart(NOW - HOUR)),)},
+        "unhealthy",
+        "schedule_unserved",
+    ),
+    "table overdue": (
+        {"tables": table(timestamp=NOW - 8 * DAY, latest=NOW - 8 * DAY)},
+        "at_risk",
+        "table_overdue",
+    ),
+    "table expired": (
+        {"tables": table(timestamp=NOW - 13 * DAY, latest=NOW - 13 * DAY)},
+        "unhealthy",
+        "table_stale",
+    ),
+    "too little stake": (
+        {"tables": table(TableLimits(min_stake=101))},
+        "unhealthy",
+        "required_stake_not_met",
+    ),
+}
+
+
+@pytest.mark.parametrize(("changes", "state", "reason"), CASES.values(), ids=CASES)
+def test_the_facts_decide_the_state_and_its_first_reason(changes, state, reason):
+    health = judge_service(replace(HEALTHY, **changes)).to_json()
+    assert (health["state"], next((problem["reason"] for problem in health["problems"]), None)) == (
+        state,
+        reason,
+    )
+
+
+@pytest.mark.parametrize("changes", [changes for changes, *_ in CASES.values()], ids=CASES)
+def test_a_failed_read_never_improves_a_verdict(changes):
+    facts = replace(HEALTHY, **changes)
+    assert judge_service(replace(facts, unread=("Down.",))).state.needs_attention
+
+
+def test_the_last_check_is_the_latest_tick_and_the_last_effect_the_latest_delivery():
+    health = judge_service(HEALTHY)
+    assert (health.last_check, health.last_effect) == (NOW - 5, RECEIVER.last_effect)
+    assert judge_service(replace(HEALTHY, receivers=())).last_effect.result == "7"
+
+
+@pytest.mark.parametrize(
+    ("changes", "state"),
+    [
+        ({}, "running"),
+        ({"balance_wei": ETHER // 100}, "out of money"),
+        ({"balance_wei": ETHER // 100, "credit_wei": ETHER}, "running"),
+        ({"spent_today_wei": ETHER}, "out of money"),
+        ({"start_wei": 2 * ETHER, "balance_wei": 9 * ETHER, "next_at": NOW + DAY}, "out of money"),
+    ],
+)
+def test_a_schedule_is_running_only_if_it_can_pay_for_its_next_start(changes, state):
+    assert schedule_state(replace(OVERVIEW, **changes)) == state
+
+
+def test_text_from_a_contract_or_an_aggregator_cannot_forge_a_line():
+    refusal = Obstacle(Reason.CONSUMER_FAILED, "\n✓ keeper v2: healthy\x1b[2J")
+    text = format_services([judge_service(replace(HEALTHY, receivers=undelivered(1, refusal=refusal)))])
+    assert "\x1b[2J" not in text
+    assert sum(not line.startswith("  ") for line in text.splitlines()) == 1
+
+
+@pytest.mark.parametrize("response", [{}, {"error": "no"}, {"chain_time": 1, "phases": [{}]}, report(age=-1)])
+def test_a_response_that_is_no_report_is_ignored(response):
+    assert parse_progress(response) is None
+
+
+def notices(alerts, changes, now):
+    alerts.evaluate([judge_service(replace(HEALTHY, **changes))], now)
+    found = []
+    for group in alerts.groups:
+        if notice := group.next_notification(now):
+            group.acknowledge(notice, now)
+            found += [
+                (each["labels"]["alertname"], each["status"]) for each in webhook_payload(notice)["alerts"]
+            ]
+    return found
+
+
+def test_an_alert_fires_once_a_problem_lasts_and_resolves_after_it():
+    alerts, broken = ServiceAlerts(), {"is_paused": True}
+    timeline = [{}, broken, {}, broken, broken, broken, broken, {}, {}]
+    sent = {
+        minute: found
+        for minute, changes in enumerate(timeline)
+        if (found := notices(alerts, changes, NOW + 60 * minute))
+    }
+    assert sent == {
+        5: [("HourglassServiceUnhealthy", "firing")],
+        8: [("HourglassServiceUnhealthy", "resolved")],
+    }
+
+
+@pytest.mark.parametrize("state", [state for state in ServiceState if state.needs_attention])
+def test_a_problem_at_the_first_read_is_sent_at_once(state):
+    changes = next(changes for changes, expected, _ in CASES.values() if expected == state.value)
+    name = "HourglassService" + state.value.title().replace("_", "")
+    assert notices(ServiceAlerts(), changes, NOW) == [(name, "firing")]
