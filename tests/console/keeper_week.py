@@ -31,7 +31,7 @@ def render_keeper_week() -> tuple[str, str]:
             async with visit_console(world.aggregators[0].node) as visitor:
                 page = await visitor.get()
             await world.sleep(20)
-        pages.append(page)
+        pages.append(page.replace("service-name", "my-keeper"))  # as `hourglass new` does
 
     async def script(world):
         for day, count in enumerate(UPKEEPS_BY_DAY):
@@ -46,6 +46,6 @@ def render_keeper_week() -> tuple[str, str]:
         await render(world)
 
     with patch.object(nodes, "aggregator_extensions", with_services):
-        run_world("keeper", script, 6 * DAY + 13 * HOUR, table_age_s=0)
+        run_world("keeper", script, 6 * DAY + 12 * HOUR + 16 * MINUTE)
     healthy, broken = pages
     return healthy, broken

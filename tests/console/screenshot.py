@@ -67,7 +67,7 @@ async def _main(healthy: str, broken: str) -> None:
     async with scene() as shown, launched(chromium()) as browser:
         await _take(shown, browser)
         for name, html in (("console-services.png", healthy), ("console-broken-service.png", broken)):
-            page = await show_html(browser, html, viewport={**DESK, "height": 640}, color_scheme="light")
+            page = await show_html(browser, html, viewport={**DESK, "height": 740}, color_scheme="light")
             await _save(page, IMAGES / name)
 
 

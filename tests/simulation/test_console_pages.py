@@ -130,6 +130,7 @@ def test_every_page_loads_with_every_kind_of_schedule() -> None:
     assert sum(f"Trigger event of {POOL}" in page for page in shown) == 6
     assert sum("Trigger result of pinger: ping" in page for page in shown) == 2
     assert sum("Trigger 0 9 * * 1" in page for page in shown) == 1
+    assert (len(shown), pages["/console/schedules"].count("<td>paused</td>")) == (12, 2)
     assert f"event of {POOL}" in pages["/console/"]
 
 

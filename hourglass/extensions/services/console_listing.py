@@ -2,7 +2,7 @@
 
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice
 from typing import NamedTuple
 
 from aggregator.console.node_data import ConsoleData
@@ -11,6 +11,8 @@ from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 MAX_SHOWN = 10
+RECENT_RUNS = 2
+"""A keeper's latest execution only watches, so its latest delivery belongs to the execution before."""
 MAX_WORKFLOW_READS = 50
 """The most workflow versions that one page view reads. The node caches each, as for the list of executions."""
 
@@ -29,7 +31,7 @@ class Listing:
     revisions: dict[ServiceKey, Hashable]
     """For each service, a value that changes when the node sees its schedules, executions or deliveries change."""
     undelivered: frozenset[ServiceKey]
-    """The services whose latest execution has a failed delivery."""
+    """The services whose latest executions have a failed delivery."""
     has_more: bool
 
 
@@ -66,13 +68,16 @@ async def list_services(data: ConsoleData, schedules: Sequence[ScheduleOverview]
 
 
 async def _find_executed(data: ConsoleData, query: str) -> dict[ServiceKey, list[ExecutionState]]:
-    """Return the latest execution of each version of each service, running services first."""
-    latest: dict[WorkflowId, ExecutionState] = {}
+    """Return the latest executions of each version of each service, running services first."""
+    latest: dict[WorkflowId, list[ExecutionState]] = {}
     for execution in reversed(data.history.executions.values()):
-        latest.setdefault(execution.workflow_id, execution)
+        if len(own := latest.setdefault(execution.workflow_id, [])) < RECENT_RUNS:
+            own.append(execution)
     names, lowered = data.history.names, query.lower()
-    runs = sorted(latest.values(), key=lambda run: run.status is not ExecutionStatus.RUNNING)
-    unread = [run.workflow_id for run in runs if data.source.known_workflow(run.workflow_id) is None]
+    runs = sorted(
+        chain.from_iterable(latest.values()), key=lambda run: run.status is not ExecutionStatus.RUNNING
+    )
+    unread = [workflow_id for workflow_id in latest if data.source.known_workflow(workflow_id) is None]
     unread.sort(key=lambda workflow_id: lowered not in names.get(workflow_id, "").lower())
     await data.definitions(islice(unread, MAX_WORKFLOW_READS))
     found: dict[ServiceKey, list[ExecutionState]] = {}
