@@ -20,7 +20,7 @@ class Step:
 
     chain_id: int
     description: str
-    """The change, with every amount and immutable choice. Consent is given to this text."""
+    """The change, with every amount and immutable choice."""
     apply: Callable[[], Awaitable[object]] | None
     """Makes the change once the release is registered. None if the switch to the release makes it."""
     wei: int = 0
@@ -29,6 +29,13 @@ class Step:
     """True if the step cancels executions. It reverts once they have ended, so a Safe gets it in a separate part."""
     is_routine: bool = False
     """True if the step is part of every publication, or an option requests it. See `Confirm`."""
+    estimate: str = ""
+    """A part of the description that follows the gas price, and whose change needs no new consent."""
+
+    @property
+    def terms(self) -> tuple[int, str]:
+        """The chain and the text to which consent is given."""
+        return self.chain_id, self.description.replace(self.estimate, "")
 
 
 @dataclass(frozen=True, slots=True)

@@ -131,7 +131,7 @@ class Declarations:
         return plan
 
     def _report(self, plan: Plan) -> None:
-        steps = {(step.chain_id, step.description) for step in plan.steps}
+        steps = {step.terms for step in plan.steps}
         is_new = not steps <= self._confirmed
         if plan.funding is not None and not self._has_shown_forecast:
             self._has_shown_forecast = True

@@ -217,11 +217,12 @@ class SchedulePlanner:
             await self._start(address, timed.payload)
 
         if existing is None:
+            limits, allowance = await self._describe_new_limits(creator, rule)
             text = (
                 f"Create a schedule of {name}{_describe_deposit(creator.deposit_wei, self.balance)}, once. It may pay "
-                f"{await self._describe_new_limits(creator, rule)}. Immutable: {label}."
+                f"{limits}{allowance}. Immutable: {label}."
             )
-            plan.steps.append(Step(chain_id, text, create, creator.deposit_wei))
+            plan.steps.append(Step(chain_id, text, create, creator.deposit_wei, estimate=allowance))
             if self.balance is not None:
                 self.balance.add_new(f"the new schedule of {name}", lambda: address)
                 if not rule.times:
@@ -251,14 +252,17 @@ class SchedulePlanner:
             text = f"Start the stream of {name} with {payload}, once. Its schedule pays the fee."
             plan.steps.append(Step(chain_id, text, start))
 
-    async def _describe_new_limits(self, creator: ScheduleCreator, rule: WorkflowStartRules) -> str:
+    async def _describe_new_limits(
+        self, creator: ScheduleCreator, rule: WorkflowStartRules
+    ) -> tuple[str, str]:
+        """Return the limits, and the starts that they allow at the current gas price."""
         timed = next(iter(rule.times), None)
         limits = await creator.fit_limits(self.version, timed)
         if self.balance is not None:
-            return _describe(limits)
+            return _describe(limits), ""
         start_wei, _ = await estimate_start(self.account.chain, self.version, creator.creator, timed, limits)
         allowance = f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
-        return _describe(limits) + allowance
+        return _describe(limits), allowance
 
     async def _note_low_limits(
         self, creator: ScheduleCreator, rule: WorkflowStartRules, existing: ScheduleOverview | None

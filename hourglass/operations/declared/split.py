@@ -82,11 +82,20 @@ def split_funding(funding: FundingConfig, needs: Needs, chain_id: int) -> Split:
     deposits, budgets = find_shares(funding, needs, chain_id)
     for_schedules, for_renewals = _find_sponsored(funding, needs)
 
+    def part(share: int, count: int = 1) -> int:
+        return deposit * share // deposits.total // count if share else 0
+
+    # The first account gets what rounding leaves, so that the plan shows the declared total.
+    unallotted = deposit - needs.schedules * part(deposits.schedules, needs.schedules)
+    unallotted -= sum(map(part, (deposits.balance, deposits.renewals, deposits.gas)))
+
     def allot(given: B, share: int, budget_share: int, count: int = 1) -> B:
+        nonlocal unallotted
+        extra, unallotted = divmod(unallotted, count)
         per_day = None
         if funding.per_day is not None and budget_share:
             per_day = funding.per_day * budget_share // budgets.total // count
-        return _refine(given, deposit * share // deposits.total // count, per_day)
+        return _refine(given, part(share, count) + extra, per_day)
 
     balance = allot(Budget(), deposits.balance, budgets.balance) if deposits.balance else None
     schedules, renewals = funding.schedules, funding.renewals

@@ -551,6 +551,36 @@ async def test_a_stream_keeps_running_if_its_feeds_would_reject_the_starter_of_i
     assert (moved["execution"], moved["state"]) == (first["started"][0], "replaced")
 
 
+async def test_a_schedule_outlives_its_trigger_until_the_policys_owner_lists_the_successor(
+    author: Author,
+) -> None:
+    owner = author.user.safe
+    author.project["policies"]["Policy"]["list_starters"] = True
+    author.project["feeds"]["Price"]["chains"] = [31_337]
+    author.project["owners"] = {31_337: str(owner.address)}
+    first = await author.publish()
+    policy = Address.parse(first["feeds"][0]["policy"])
+
+    async def list_starter(answer: Any) -> None:
+        call = load_contract("TrustPolicy").encode_call(
+            "allowStarter", answer["schedules"][0]["schedule"], True
+        )
+        await owner.execute([(policy, 0, call)])
+
+    async def publish() -> tuple[Any, list[str]]:
+        answer = await author.user.ask(*author.write(), "--yes", "--skip-policies")
+        return answer, [
+            row["every"] for row in await author.user.ask("schedule", "list") if row["state"] != "ended"
+        ]
+
+    await list_starter(first)
+    author.source = SOURCE.replace('every("1d"', 'every("12h"')
+    second, running = await publish()
+    assert running == ["86400s", "43200s"]
+    await list_starter(second)
+    assert (await publish())[1] == ["43200s"]
+
+
 @pytest.mark.parametrize(
     "change",
     [
