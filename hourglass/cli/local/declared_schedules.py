@@ -7,12 +7,9 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.feeds import register_with_feeds
-from hourglass.operations.declared.split import Needs, split_funding
+from hourglass.cli.local.funding import fund_workflow
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import ProjectConfig, load_project
-from hourglass.operations.review.forecast import Service
-from hourglass.operations.review.funding_review import forecast_on_network
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import (
     ScheduleCreator,
@@ -38,15 +35,15 @@ async def start_declared_schedules(
     async with open_silent_payer(network) as payer:
         account = await open_schedule_account(payer)
         if project is None:
-            await register_with_feeds(payer, workflow, None)
+            feeds = await register_with_feeds(payer, workflow, None)
         else:
-            await project.register(payer, workflow)
+            feeds = await project.register(payer, workflow)
         if (vault := await AtCostVault.current(payer.chain)) is None:
             terms = parse_limits(network, ether, None, None)
             creator = ScheduleCreator(account, account.address, workflow.name, *terms)
         else:
             config = ProjectConfig() if project is None else load_project(project.folder)
-            await _fund_balance(payer, vault, workflow, config, ETHER.parse_amount(ether))
+            await fund_workflow(payer, vault, workflow, config, feeds, ETHER.parse_amount(ether))
             limits = parse_sponsored_limits(network)
             creator = await ScheduleCreator.for_balance(account, account.address, workflow.name, limits)
         created = (await creator.create(WorkflowStartRules.from_workflow(workflow), again=True)).schedules
@@ -54,20 +51,3 @@ async def start_declared_schedules(
             # Start now, so that someone trying the project does not have to wait for the first occurrence.
             await account.send_owner_call(schedule.address, "startNow")
         return [schedule_row(schedule.overview) for schedule in created]
-
-
-async def _fund_balance(
-    payer: Payer, vault: AtCostVault, workflow: Workflow, project: ProjectConfig, deposit_wei: int
-) -> None:
-    """Set the project's budget, or else raise the budget by what the workflow needs. The first also pays the deposit.
-
-    The part of `funding` for feeds is not paid, because local aggregators update feeds for free.
-    """
-    needs = Needs(schedules=1, feeds=bool(project.feeds))
-    declared = split_funding(project.funding, needs, payer.chain.chain_id).balance
-    budget = (await vault.account(payer.address)).budget
-    advised = (await forecast_on_network(vault, [Service.of(workflow)])).advised_budget
-    per_day = budget + advised
-    if declared is not None:
-        deposit_wei, per_day = declared.deposit, declared.per_day or per_day
-    await payer.send(vault.build_set_budget_call(per_day, 0 if budget else deposit_wei))

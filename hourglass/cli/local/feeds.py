@@ -42,9 +42,14 @@ async def register_with_feeds(payer: Payer, workflow: Workflow, folder: Path | N
         users = [feed for feed in feeds if (feed.config.policy, feed.chain_id) == (policy, chain_id)]
         async with open_site(payer, chain_id) as site:
             await PolicyPlanner(plan, project, folder, policy, site, version).add_steps(users)
-            for step in plan.steps:
-                if step.apply is not None:
-                    await step.apply()
-        for note in plan.notes:
-            payer.progress.note(note)
+            await apply_locally(plan, payer)
     return feeds
+
+
+async def apply_locally(plan: Plan, payer: Payer) -> None:
+    """Take a plan's steps without a question, because a local network's ether is worthless, and report its notes."""
+    for step in plan.steps:
+        if step.apply is not None:
+            await step.apply()
+    for note in plan.notes:
+        payer.progress.note(note)

@@ -15,6 +15,7 @@ from hourglass.project.workflow_files import describe_import_error, load_file
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:
+    from hourglass.operations.declared.feed import DeclaredFeed
     from hourglass.operations.payer import Payer
     from hourglass.operations.project.outlines import Outlines
     from hourglass.testing.local_network import LocalNetwork
@@ -68,16 +69,18 @@ class LocalProject:
 
         return [name for name in load_project(self.folder).feeds if name not in self.feeds]
 
-    async def register(self, payer: "Payer", workflow: "Workflow") -> None:
-        """Register a workflow, and deploy and connect its declared feeds. Raises ConfigError or ChainError."""
+    async def register(self, payer: "Payer", workflow: "Workflow") -> "list[DeclaredFeed]":
+        """Register a workflow, and deploy, connect and return its declared feeds. Raises ConfigError or ChainError."""
         from hourglass.cli.local.feeds import register_with_feeds
 
-        for feed in await register_with_feeds(payer, workflow, self.folder):
+        feeds = await register_with_feeds(payer, workflow, self.folder)
+        for feed in feeds:
             assert feed.address is not None
             place = "" if feed.destination_id is None else f" on chain {feed.chain_id}"
             self.say(f"[dim]{escape(feed.name)}{place} is at {feed.address}[/dim]")
             if feed.destination_id is None or feed.name not in self.feeds:
                 self.feeds[feed.name] = feed.address
+        return feeds
 
     async def run_story_script(self, network: "LocalNetwork") -> None:
         """Run `play` from `story.py` once the network is ready. Raises ConfigError if the script fails."""

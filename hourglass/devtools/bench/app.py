@@ -331,7 +331,8 @@ def gas(
     Unless --contracts is given, also sends 30 days of transactions for each template that watches off-chain: starts,
     results, deliveries and weekly payouts. One day's feed updates count 30 times. The gas after the Amsterdam fork is
     calculated from the number of new storage slots. The last two tables show what each party has gained or paid after
-    the month, under the fees that `hourglass avs init` writes: at --gas-price, and at base fees from 0.05 to 100 gwei.
+    the month, under the fees of `hourglass avs init --networks mainnet`: at --gas-price, and at base fees from 0.05 to
+    100 gwei.
     """
     rows = _run_benchmark(
         "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)

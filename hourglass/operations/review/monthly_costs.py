@@ -53,7 +53,7 @@ class Tariff:
 
 
 ASSUMED_TARIFF = Tariff.at_cost(Terms(2 * 10**13, 4 * 10**11, 2 * 10**9, max_gas_price_wei=500 * 10**9))
-"""The tariff for estimates without a network. It has the prices of `hourglass avs init`."""
+"""The tariff for estimates without a network. It has the prices of `hourglass avs init --networks mainnet`."""
 
 
 @dataclass(frozen=True, slots=True)

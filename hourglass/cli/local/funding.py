@@ -1,0 +1,52 @@
+"""Applies a project's `funding` on a local network that charges fees."""
+
+from collections.abc import Sequence
+
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.cli.local.feeds import apply_locally
+from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
+from hourglass.operations.declared.gas import find_covered, plan_gas
+from hourglass.operations.declared.plan import Plan
+from hourglass.operations.declared.split import Needs, destination_budget, split_funding
+from hourglass.operations.feeds.site import Site, open_site
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.settings import ProjectConfig
+from hourglass.operations.review.forecast import Service
+from hourglass.operations.review.funding_review import forecast_on_network
+from hourglass.workflow.authoring import Workflow
+
+
+async def fund_workflow(
+    payer: Payer,
+    vault: AtCostVault,
+    workflow: Workflow,
+    project: ProjectConfig,
+    feeds: Sequence[DeclaredFeed],
+    default_wei: int,
+) -> None:
+    """Fund the creator's balance and the gas deposits, split as by `release publish`. Deposits are paid once.
+
+    Without a declared deposit, the balance gets `default_wei`. Without a declared budget, each workflow raises the
+    budget by what it needs. Raises ConfigError or ChainError.
+    """
+    funding, definitions = project.funding, [with_feeds(workflow.compile(), feeds)]
+    has_feeds = bool(project.feeds or find_covered(Site(payer, payer), definitions, feeds))
+    split = split_funding(funding, Needs(schedules=1, feeds=has_feeds), payer.chain.chain_id)
+    budget = (await vault.account(payer.address)).budget
+    found = await forecast_on_network(vault, [Service.of(workflow)])
+    deposit_wei, per_day = default_wei, budget + found.advised_budget
+    if split.balance is not None:
+        deposit_wei, per_day = split.balance.deposit, split.balance.per_day or per_day
+    await payer.send(vault.build_set_budget_call(per_day, 0 if budget else deposit_wei))
+
+    destinations = {
+        other.chain_id: destination_budget(funding, other.chain_id) for other in payer.network.chains
+    }
+    for chain_id, gas in {payer.chain.chain_id: split.gas, **destinations}.items():
+        if gas is None:
+            continue
+        async with open_site(payer, chain_id) as site:
+            plan = Plan()
+            if covered := find_covered(site, definitions, feeds):
+                await plan_gas(plan, site, gas, covered, advised_per_day=found.feed_advised_budget)
+            await apply_locally(plan, payer)
