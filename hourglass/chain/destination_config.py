@@ -85,7 +85,7 @@ class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     """Key of the account that pays for gas on the destination chain. Default: the key used on the source chain."""
     budget_ether_per_day: Ether = Field(default=0.1, gt=0)
     """Maximum ether to spend on gas on the destination chain in any 24 hours, including rollup fees, after
-    reimbursements from gas deposits.
+    reimbursements from gas deposits. The default applies only to an aggregator.
     """
 
 

@@ -64,7 +64,11 @@ class NetworkConfig(StrictModel):
 
     def for_destination(self, config: OtherChainConfig) -> "NetworkConfig":
         """Return these settings with a destination chain in place of the source chain."""
-        return self.model_copy(update={"chain": config.to_chain_config()})
+        chain = config.to_chain_config()
+        if "budget_ether_per_day" not in config.model_fields_set:
+            # The default bounds an unattended aggregator. It would stop a command in the middle of a confirmed plan.
+            chain = chain.model_copy(update={"budget_ether_per_day": None})
+        return self.model_copy(update={"chain": chain})
 
 
 def network_of(
