@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Collection
 
 from aggregator.attempt.quorum_health import (
+    MAX_SILENCE_S,
     WAITING_CODES,
     has_no_cause,
     is_quorum_failing,
@@ -67,6 +68,8 @@ def _describe_attempt(driver: SessionDriver) -> PhaseProgress:
     is_failing = is_quorum_failing(session, answers, opened_at, now) or (
         session.terms.awaits_condition and lacks_waiting_quorum(session, answers, opened_at)
     )
+    # Operators whose endpoints lag refuse a new attempt at first.
+    is_failing = is_failing and now - opened_at > MAX_SILENCE_S
     polls = [at for response, at in answers.latest.values() if response.about == Reason.CONDITION_UNMET.code]
     return {
         "execution": "0x" + session.terms.slot.execution_id.hex(),
