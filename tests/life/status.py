@@ -3,6 +3,8 @@
 1. A service is not healthy while an obstacle has lasted, or work has been overdue, for more than NOTICE_S.
 2. A service needs attention only if something is wrong, or if its last work failed and none has succeeded since.
 3. The last effect is the latest delivery that really happened.
+
+One gap is a stated limit: while no phase is open, an operator that has lost its endpoint counts as online.
 """
 
 from dataclasses import replace
@@ -33,7 +35,7 @@ AFTERMATH = {Reason.QUORUM_NOT_REACHED, Reason.CONSUMER_FAILED}
 
 class Status:
     def __init__(self, world):
-        self.world, self.readings = world, []
+        self.world, self.readings, self._blind_at = world, [], set()
         chain = replace(world.chain.connect(), latency_s=0)
         self._schedules = MemorySchedules(chain)
         sources = ServiceSources(
@@ -60,7 +62,17 @@ class Status:
                 f"status: {health.state.value} {' '.join(each.detail for each in health.problems)}"
             )
         self.readings.append((now(), health))
+        if self._seems_online() and not any(
+            each.open_phases for each in self.world.chain.state.executions.values()
+        ):
+            self._blind_at.add(now())
         return health
+
+    def _seems_online(self):
+        """Return True if only operators' endpoints can be down."""
+        world, members = self.world, self.world.chain.table.members
+        running = sum(each.task is not None for each in world.operators if each.address in members)
+        return 3 * running > 2 * len(members) and any(each.is_online for each in world.aggregators)
 
     async def _list_schedules(self):
         return [
@@ -99,7 +111,12 @@ class Status:
         service, periods = self.world.service, self.world.periods
         if health.state is ServiceState.HEALTHY:
             for period in periods:
-                if period.cause.is_obstacle and period.start + oracle.NOTICE_S < time < period.end:
+                is_hidden = period.cause is oracle.NO_QUORUM and time in self._blind_at
+                if (
+                    period.cause.is_obstacle
+                    and period.start + oracle.NOTICE_S < time < period.end
+                    and not is_hidden
+                ):
                     yield "false status", f"healthy while {period.cause.name}"
             for work in service.works:
                 is_overdue = (

@@ -6,8 +6,6 @@ from hourglass.settings.quantities import DurationWithUnit, Share, Stake
 from hourglass.settings.types import StrictModel
 
 MAX_DELAY_S = 365 * 86_400
-DEFAULT_THRESHOLD_BPS = 6_667
-"""The threshold of a policy that lists its operator sets, and states none."""
 
 
 class PolicyConfig(StrictModel):
@@ -21,8 +19,10 @@ class PolicyConfig(StrictModel):
     """The numbers of the AVS's operator sets that may execute phases. Without this setting, the policy follows the
     workflow: it takes the sets, and each omitted term below, from the code with which it is first deployed.
     """
-    threshold: Share | None = None
-    """The lowest threshold of any phase. Default: the workflow's lowest, or 66.67% with `operator_sets`."""
+    threshold: Share = Field(default="66.67%", validate_default=True)
+    """The lowest threshold of any phase. A policy that follows the workflow takes the workflow's lowest instead of the
+    default.
+    """
     min_stake: Stake | None = None
     """The lowest `required_stake` of any phase, such as 100 ether. Default: the workflow's lowest. On a real network,
     only an explicit 0 accepts any stake, and `deploy contracts` requires the setting beside `operator_sets`.
@@ -31,10 +31,10 @@ class PolicyConfig(StrictModel):
     """The time from a version's proposal to its admission, in which the guardian can veto it. With `deploy
     contracts`, it also applies to the first version, and on a local network it is one second.
     """
-    list_starters: bool | None = None
+    list_starters: bool = False
     """Accept only the schedules and accounts that the policy's owner lists. A consumer that accepts any payload, such
     as that of an event, needs this. On a local network, the creator and its schedules are listed automatically.
-    Default: false, unless `deploy contracts` deploys a policy that follows a workflow with `on_event` or `after`.
+    If it is omitted, `deploy contracts` enables it for a policy that follows a workflow with `on_event` or `after`.
     """
     allow_trigger_sources: bool = False
     """Admit phases that the creator's trigger sources fire, with their data."""
@@ -47,7 +47,7 @@ class PolicyConfig(StrictModel):
     @property
     def min_threshold(self) -> int | None:
         """The threshold in basis points, or None if it comes from the workflow."""
-        return self.threshold or (None if self.follows_workflow else DEFAULT_THRESHOLD_BPS)
+        return None if self.follows_workflow and "threshold" not in self.model_fields_set else self.threshold
 
     @field_validator("delay")
     @classmethod

@@ -27,7 +27,7 @@ def complete_policy(config: PolicyConfig, outline: Outline, deployed: DeployedTe
     """
     definition = outline.definition
     lists_starters = outline.payloads is None or (deployed is not None and deployed.lists_starters)
-    if config.list_starters is not None:
+    if "list_starters" in config.model_fields_set:
         lists_starters = config.list_starters
     config = config.model_copy(update={"workflow": definition.name, "list_starters": lists_starters})
     if deployed is not None:
@@ -35,7 +35,7 @@ def complete_policy(config: PolicyConfig, outline: Outline, deployed: DeployedTe
         sets = tuple(each.number for each in rules.operator_sets)
         return _with_quorum(config, sets, rules.min_threshold, rules.min_stake)
     sets, threshold, stake = _quorum_of(definition)
-    if not (config.threshold or threshold):
+    if not (config.min_threshold or threshold):
         raise invalid_config_error(
             f'A phase of {definition.name!r} has the threshold "none", which no policy admits: give it a share.'
         )
@@ -59,7 +59,7 @@ def _find_relaxed(config: PolicyConfig, new: WorkflowDefinition, old: WorkflowDe
     (sets, threshold, stake), (old_sets, old_threshold, old_stake) = _quorum_of(new), _quorum_of(old)
     if not set(sets) <= set(old_sets):
         yield f"`operator_sets` would be {list(sets)} instead of {list(old_sets)}"
-    if config.threshold is None and threshold < old_threshold:
+    if config.min_threshold is None and threshold < old_threshold:
         yield f"`threshold` would be {threshold / 100:g}% instead of {old_threshold / 100:g}%"
     if config.min_stake is None and stake < old_stake:
         now, before = (format_units(each, ETHER_DECIMALS) for each in (stake, old_stake))
