@@ -79,7 +79,10 @@ def _quorum_of(definition: WorkflowDefinition) -> tuple[tuple[int, ...], int, in
 def _with_quorum(
     config: PolicyConfig, sets: tuple[int, ...], threshold: int, stake: int | None
 ) -> PolicyConfig:
-    implied = {"operator_sets": sets, "threshold": threshold, "min_stake": stake}
     return config.model_copy(
-        update={key: value for key, value in implied.items() if getattr(config, key) is None}
+        update={
+            "operator_sets": config.operator_sets or sets,
+            "threshold": config.min_threshold or threshold,
+            "min_stake": stake if config.min_stake is None else config.min_stake,
+        }
     )

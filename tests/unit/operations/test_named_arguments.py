@@ -49,14 +49,14 @@ def test_the_keepers_subscription_follows_from_the_project(keeper: Path) -> None
 @pytest.mark.parametrize(
     ("old", "new", "problem"),
     [
-        ("target:", "taget:", "`taget` is unknown: did you mean `target`"),
+        ("target:", "targets:", "`targets` is unknown: did you mean `target`"),
         ("target:", "colour:", "the names are subscription, target"),
         ("    target: $Target\n", "", "`target` is missing"),
         (AGE, "    max_result_age: 10m\n", "write it inside `subscription`"),
         ("10m", "10", "`subscription.max_result_age` is 10: write a duration with its unit"),
         ("10m", "10ms", "whole seconds"),
         ("10m", "10m, maxResultAge: 5m", "stated twice"),
-        ("10m", "10m, phase_index: preform", "write one of due, perform"),
+        ("10m", "10m, phase_index: performs", "write one of due, perform"),
         ("10m", "10m, policy: $Other", "name an entry of `policies`"),
         ("target: $Target", "target: {a: 1}", "has no named members"),
         ("    contract: GuardedUpkeep\n", "", "expected the Solidity contract"),
