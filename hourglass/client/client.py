@@ -26,6 +26,7 @@ from hourglass.client.web3_chain import open_web3_chain
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
+from hourglass.extensions.services.facts import DeclaredService
 from hourglass.extensions.services.health import ServiceHealth
 from hourglass.operations.connection import Connection
 from hourglass.operations.network_config import NetworkConfig, network_of, read_access_token
@@ -587,7 +588,8 @@ class Client(ReleaseMethods, ServiceMethods):
         depends on them is unknown. A failed read makes the state unknown too, instead of raising an exception.
 
         Args:
-            workflow: The workflow or its name. The verdict covers all its recent versions.
+            workflow: The workflow or its name. Only the workflow itself says which consumers it needs, and whether it
+                runs without a schedule.
             creator: The account that published it. Defaults to the client's account.
 
         Returns:
@@ -603,12 +605,14 @@ class Client(ReleaseMethods, ServiceMethods):
                 print(health.problems[0].detail)
             ```
         """
-        from hourglass.operations.services.monitor import DeclaredService, ServiceMonitor
+        from hourglass.operations.services.monitor import ServiceMonitor, declare_service
 
         address = Address.parse(creator) if creator else self._connection.required_sender.account.address
-        service = (
-            DeclaredService(workflow, True) if isinstance(workflow, str) else DeclaredService.of(workflow)
-        )
+        if isinstance(workflow, str):
+            service = DeclaredService(workflow, expects_schedule=True)
+        else:
+            has_triggers = bool(workflow.schedules or workflow.awaited or workflow.awaited_results)
+            service = declare_service(workflow.compile(), has_triggers)
         network = self._settings.model_copy(update={"aggregators": tuple(self._sources.aggregators)})
         async with AsyncExitStack() as stack:
             (health,) = await ServiceMonitor(

@@ -5,6 +5,8 @@ import json
 import signal
 import subprocess
 from contextlib import contextmanager
+from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 
 import httpx
@@ -18,6 +20,7 @@ from webhook_receiver import TOKEN, open_pager
 
 from hourglass.client import Client, ServiceState
 from hourglass.common.keccak import keccak
+from hourglass.extensions.services.verdict import GRACE_S
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(10 * TIMEOUT_S)]
 
@@ -112,7 +115,7 @@ async def test_status_names_each_way_in_which_a_keeper_breaks_and_sees_it_recove
         await eventually(has_acted, "the first upkeep")
         health = await author.expect("It works", "healthy")
         assert health["as_of"] - health["last_check"] < 30
-        assert {funds["kind"] for funds in health["funds"]} == {"balance", "locked"}
+        assert 0.9 < sum(int(funds["wei"]) for funds in health["funds"]) / 10**18 < 1
         async with Client.from_network(author.file) as client:
             own = await client.health("service")
         assert (own.state, own.last_effect.at) == (ServiceState.HEALTHY, health["last_effect"]["at"])
@@ -125,6 +128,11 @@ async def test_status_names_each_way_in_which_a_keeper_breaks_and_sees_it_recove
             author.write_network("silent.yaml", aggregators=[CLOSED_URL]),
         )
 
+        async def is_watching():
+            health = await author.expect("", "healthy")
+            return health["last_check"] > health["last_effect"]["at"] + 2
+
+        await eventually(is_watching, "the next execution")
         author.do("schedule", "pause", schedule)
         await author.expect("The schedule is paused", "at_risk", "service_stopped")
         author.do("schedule", "resume", schedule)
@@ -141,7 +149,7 @@ async def test_status_names_each_way_in_which_a_keeper_breaks_and_sees_it_recove
 
         author.do("admin", "pause", "--yes")
         await author.expect("The state machine is paused", "unhealthy", "paused")
-        author.do("admin", "unpause", "--yes")
+        author.do("admin", "unpause")
 
         with author.replacing_code("Target"):
             health = await author.expect(
@@ -156,7 +164,7 @@ async def test_status_names_each_way_in_which_a_keeper_breaks_and_sees_it_recove
             await check_webhook(author)
         await author.expect("", "healthy")
 
-        author.do("guardian", "stop", "--yes")
+        author.do("guardian", "stop")
         await author.expect("The guardian has stopped deliveries", "unhealthy", "guard_stopped")
 
         author.do("release", "close", "--yes")
@@ -199,3 +207,49 @@ async def test_status_follows_an_oracles_feeds_and_money_on_two_chains(tmp_path:
         assert health["funds"] is None
         author.do("gas", "withdraw")
         await author.expect("The gas deposit is empty", "unhealthy", "feed_unpaid")
+
+
+MARKETS = """
+from hourglass import Consumer, Context, Workflow
+
+markets = Workflow("service", operator_set=1, threshold="66.67%")
+
+
+@markets.immediate(timeout=300, deliver_to=[Consumer("{local}"), Consumer("{remote}", chain_id=31338)])
+async def act(ctx: Context) -> int:
+    return 42
+
+
+markets.every("1s")
+"""
+
+
+async def test_status_sees_a_busy_services_remote_failures_and_its_missing_consumers(tmp_path: Path) -> None:
+    local, remote = "0x" + "71" * 20, "0x" + "72" * 20
+    (tmp_path / "hourglass.yaml").write_text("workflows: [workflow.py]\n", "utf-8")
+    code = MARKETS.format(local=local, remote=remote)
+    (tmp_path / "workflow.py").write_text(code.replace(f'Consumer("{local}"), ', ""), "utf-8")
+    with local_network(tmp_path, operators=1, chains=2, options=("--block-time", "0.5")) as shell:
+        author = Author(shell)
+        await eventually(
+            lambda: len(shell.ask("status", "--state", "completed")) > 14, "more results than are read"
+        )
+        health = await author.expect("", "healthy")
+        first = min(
+            datetime.fromisoformat(row["started"]).timestamp() for row in shell.ask("status", "--limit", "99")
+        )
+        # Only the first results become overdue, and they are not among the latest twelve.
+        author.rpc("evm_setNextBlockTimestamp", int(first) + GRACE_S + 4)
+        health = await author.expect("", "unhealthy", "delivery_overdue")
+        assert health["last_effect"] is None
+
+        chain = {name: value for name, value in author.settings["chain"].items() if name != "reports"}
+        await author.expect(
+            "", "unknown", "health_unknown", author.write_network("short.yaml", chain=chain, chains=[])
+        )
+
+        elsewhere = Author(replace(shell, folder=tmp_path / "edited"))
+        elsewhere.shell.folder.mkdir()
+        elsewhere.shell.file("hourglass.yaml", "workflows: [workflow.py]\n")
+        elsewhere.shell.file("workflow.py", code)
+        await elsewhere.expect("A declared consumer is not connected", "unhealthy", "service_stopped")

@@ -16,6 +16,7 @@ from hourglass.extensions.services.health import ServiceState
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.extensions.services.sources import ServiceSources
 from hourglass.operations.releases.readiness import Quorum
+from hourglass.operations.services.monitor import declare_service
 from hourglass.operations.services.sources import describe_presence
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
@@ -56,7 +57,9 @@ class Status:
         return not self.readings or now() >= self.readings[-1][0] + INTERVAL_S
 
     async def read(self):
-        health = await self.reader.read_health(ACCOUNT.address, self.world.author.workflow.name, True)
+        health = await self.reader.read_health(
+            ACCOUNT.address, declare_service(self.world.author.workflow.compile(), True)
+        )
         if not self.readings or codes_of(health) != codes_of(self.readings[-1][1]):
             self.world.log(
                 f"status: {health.state.value} {' '.join(each.detail for each in health.problems)}"
@@ -129,7 +132,11 @@ class Status:
         done_at = max((work.done_at for work in service.works if work.done_at <= time), default=-inf)
         linger_s = oracle.LINGER_FACTOR * service.within_s + oracle.RESUME_S
         for problem in health.problems:
-            since = min(done_at, time - linger_s) if problem.reason in AFTERMATH else time - linger_s
+            since = (
+                min(done_at, time - linger_s - DAY * bool(service.project.workflow.awaited))
+                if problem.reason in AFTERMATH
+                else time - linger_s
+            )
             if not any(
                 period.start <= time and since <= period.end and may_explain(period.cause, problem)
                 for period in periods

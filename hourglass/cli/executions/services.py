@@ -20,6 +20,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import HourglassError, WebhookError
 from hourglass.extensions.schedules.contracts.status import format_time
+from hourglass.extensions.services.facts import DeclaredService
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
 from hourglass.extensions.services.text import describe_service, describe_state
 from hourglass.monitoring.alerts.webhook import Webhook
@@ -27,7 +28,6 @@ from hourglass.monitoring.config import AlertsConfig
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.services.alerting import ServiceAlerts
 from hourglass.operations.services.monitor import (
-    DeclaredService,
     ServiceMonitor,
     list_declared_services,
     unknown_health,
@@ -52,7 +52,7 @@ def format_services(verdicts: Sequence[ServiceHealth]) -> str:
     lines = []
     for health in verdicts:
         mark, colour = MARKS[health.state]
-        version = "" if health.version is None else f" v{health.version}"
+        version = "" if health.version is None else f" v{health.version} by {health.creator}"
         title = f"{mark} {sanitize_for_terminal(health.name)}{version}: {describe_state(health.state)}"
         lines.append(apply_style(title, fg=colour, bold=True))
         lines += [
@@ -90,7 +90,7 @@ async def _open_monitor(context: Context, workflow: str | None, creator: str | N
         raise invalid_config_error(
             "This folder is in no project. Run the command in one, or pass --workflow NAME."
         )
-    services = [] if project is None else list_declared_services(project)
+    services = [] if project is None else list_declared_services(project, network)
     if workflow is not None:
         # Somebody who asks about a service by name expects it to run.
         services = [each for each in services if each.name == workflow] or [DeclaredService(workflow, True)]

@@ -1,5 +1,6 @@
 """What is known about a service, before any judgement. Times are Unix timestamps."""
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -12,6 +13,18 @@ from hourglass.records.progress import Progress
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
+
+EVENT_NOTICE_S = 86_400
+"""The time for which an event whose execution or delivery failed makes its service unhealthy."""
+
+
+class DeclaredService(NamedTuple):
+    """A workflow's name, and what its author's project says about it."""
+
+    name: str
+    expects_schedule: bool = False
+    receivers: frozenset[tuple[str | None, int | None]] = frozenset()
+    """The phase's name and the chain ID of each consumer and feed. None means any phase, and the source chain."""
 
 
 class Obstacle(NamedTuple):
@@ -59,10 +72,11 @@ class Trigger:
 
 @dataclass(frozen=True, slots=True)
 class Undelivered:
-    """The latest result that a consumer lacks, although it has received none since."""
+    """The latest result that a consumer lacks, although it has received none for that payload since."""
 
     execution: ExecutionId
     completed_at: int
+    """The time of the earliest result that is known to be missing too."""
     refusal: Obstacle | None = None
     """The error of a simulated delivery. A delivery to a destination chain cannot be simulated without signatures."""
     awaits_finality: bool = False
@@ -121,13 +135,15 @@ class ServiceFacts:
     now: int = 0
     expects_schedule: bool = False
     """True if the author's project declares a trigger."""
+    missing_receivers: tuple[str, ...] = ()
+    """A phrase for each consumer or feed that the project declares, and the latest version lacks."""
     latest: RegisteredWorkflow | None = None
     searched_since: int | None = None
     is_paused: bool = False
     """True if the state machine is paused."""
     triggers: tuple[Trigger, ...] = ()
     runs: tuple[Run, ...] = ()
-    """The most recent executions, latest first."""
+    """The most recent executions, also of each payload that is judged separately, latest first."""
     receivers: tuple[Receiver, ...] = ()
     tables: tuple[TableUse, ...] = ()
     funds: tuple[ServiceFunds, ...] | None = None
@@ -135,3 +151,16 @@ class ServiceFacts:
     """The reports of the aggregators that responded."""
     presence: OperatorPresence | None = None
     unread: tuple[str, ...] = ()
+
+
+def separate_payloads(schedules: Iterable[ScheduleOverview], runs: Sequence[Run], now: int) -> list[bytes]:
+    """Return the payloads whose failure no other payload's success makes up for: each timer's, and recent events."""
+    active = [schedule for schedule in schedules if schedule.is_active]
+    for_events = {schedule.schedule for schedule in active if schedule.is_for_events}
+    timed = [each.usage.timing.payload for each in active if each.usage and each.usage.timing]
+    events = [
+        run.state.payload
+        for run in runs
+        if run.state.initiator in for_events and now - run.started_at < EVENT_NOTICE_S
+    ]
+    return list(dict.fromkeys((*timed, *events)))

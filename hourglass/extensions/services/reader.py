@@ -14,15 +14,30 @@ from hourglass.extensions.delivery.contracts.stream_feed import read_table_limit
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.services.activity import ActivityCounter, DayActivity
-from hourglass.extensions.services.facts import Receiver, ServiceFacts, TableUse
+from hourglass.extensions.services.facts import (
+    DeclaredService,
+    Receiver,
+    ServiceFacts,
+    TableUse,
+    separate_payloads,
+)
 from hourglass.extensions.services.funds import read_gas_funds, read_vault_funds
 from hourglass.extensions.services.health import ServiceFunds, ServiceHealth
 from hourglass.extensions.services.receivers import ReceiverReader
 from hourglass.extensions.services.recent_logs import RecentLogs
-from hourglass.extensions.services.runs import MACHINE, MAX_RUNS, RunReader, Start, find_starts
+from hourglass.extensions.services.runs import (
+    EDGE_RUNS,
+    MACHINE,
+    MAX_RUNS,
+    RunReader,
+    Start,
+    find_starts,
+    find_trusted_starters,
+)
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.extensions.services.triggers import read_schedules, read_trigger
 from hourglass.extensions.services.verdict import judge_service
+from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from hourglass.workflow.schedules import DAY_S, occurrences_per_day
@@ -39,26 +54,27 @@ class ServiceReader:
     _logs: dict[ChainId, RecentLogs] = field(default_factory=dict)
     _runs: RunReader = field(default_factory=RunReader)
 
-    async def read_health(self, creator: Address, name: str, expects_schedule: bool = False) -> ServiceHealth:
+    async def read_health(self, creator: Address, service: DeclaredService) -> ServiceHealth:
         """Return the verdict on a service. A failed read is a problem in the verdict, not an exception."""
-        return judge_service((await self._survey(creator, name, expects_schedule)).facts)
+        return judge_service((await self._survey(creator, service)).facts)
 
     async def read_with_activity(
         self, creator: Address, name: str
     ) -> tuple[ServiceHealth, Sequence[DayActivity] | None]:
         """Return the verdict and the last days' activity, oldest first. The activity is None if a read failed."""
-        survey = await self._survey(creator, name, False)
+        survey = await self._survey(creator, DeclaredService(name))
         try:
             activity = await survey.count_activity()
         except HourglassError:
             activity = None
         return judge_service(survey.facts), activity
 
-    async def _survey(self, creator: Address, name: str, expects_schedule: bool) -> "_Survey":
-        facts = ServiceFacts(name=name, creator=creator, expects_schedule=expects_schedule)
+    async def _survey(self, creator: Address, service: DeclaredService) -> "_Survey":
+        facts = ServiceFacts(name=service.name, creator=creator, expects_schedule=service.expects_schedule)
         survey = _Survey(self.sources, self._logs, self._runs, creator, facts)
         with survey.noting_failure("The chain"):
             await survey.run()
+            survey.compare_receivers(service)
         return survey
 
 
@@ -73,6 +89,7 @@ class _Survey:
     facts: ServiceFacts
     window: Window | None = None
     starts: Sequence[Start] = ()
+    payloads: Sequence[bytes] = ()
     starters: set[Address] = field(default_factory=set)
     readers: list[tuple[ReceiverReader, list[Receiver]]] = field(default_factory=list)
 
@@ -111,11 +128,22 @@ class _Survey:
             *(each.schedule for each in schedules),
             *([renewal.address] if renewal else []),
         }
-        self.starts = await find_starts(window, latest, self.starters)
-        runs = tuple([await self.runs.read(window, start) for start in self.starts[:MAX_RUNS]])
+        trusted = (
+            set[Address]()
+            if sources.deliveries is None
+            else await find_trusted_starters(window, sources.deliveries.address, self.creator)
+        )
+        self.starts = await find_starts(window, latest, self.starters | trusted)
+        chosen = {start.execution for start in self.starts[:MAX_RUNS]}
+        for payload in separate_payloads(schedules, (), window.head.timestamp):
+            chosen.update([start.execution for start in self.starts if start.payload == payload][:EDGE_RUNS])
+        runs = tuple(
+            [await self.runs.read(window, start) for start in self.starts if start.execution in chosen]
+        )
+        self.payloads = separate_payloads(schedules, runs, window.head.timestamp)
         is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
         self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
-        running = [run.state.execution_id for run in runs if run.state.open_phases]
+        running = [run.state.execution_id for run in runs if run.state.open_phases][:MAX_PROGRESS_EXECUTIONS]
         reports = tuple(await sources.read_progress(running))
         triggers = tuple([await read_trigger(sources, window, latest, each, runs) for each in schedules])
         self.facts = replace(self.facts, reports=reports, triggers=triggers)
@@ -173,7 +201,18 @@ class _Survey:
     async def _read_chain(
         self, window: Window, deliveries: Address, latest: RegisteredWorkflow
     ) -> list[ServiceFunds]:
-        reader = ReceiverReader(self.sources, window, deliveries, latest, self.starts, self.facts.runs)
+        assert self.window is not None
+        reader = ReceiverReader(
+            self.sources,
+            window,
+            deliveries,
+            latest,
+            self.starts,
+            self.facts.runs,
+            self.payloads,
+            self.runs,
+            self.window,
+        )
         receivers = await reader.read_all()
         self.readers.append((reader, receivers))
         self.facts = replace(self.facts, receivers=(*self.facts.receivers, *receivers))
@@ -202,6 +241,30 @@ class _Survey:
                 )
                 uses.append(TableUse(f"{receiver.address} on chain {chain.chain_id}", table, limits))
         return uses
+
+    def compare_receivers(self, service: DeclaredService) -> None:
+        """Note the declared consumers and feeds that the chains lack, as after an interrupted publication."""
+        latest, source = self.facts.latest, self.sources.chain.chain_id
+        if latest is None or self.facts.searched_since is None or self.sources.deliveries is None:
+            return
+        names = [phase.name for phase in latest.definition.phases]
+        present = {
+            (name, each.chain_id) for each in self.facts.receivers for name in (names[each.phase], None)
+        }
+        declared = {
+            (name, chain_id or source) for name, chain_id in service.receivers if name in (None, *names)
+        }
+        if self.sources.reports is None and any(chain_id != source for _, chain_id in declared):
+            self._note(
+                "The network file has no `chain.reports`, so the consumers on other chains could not be read."
+            )
+            self.facts = replace(self.facts, funds=None)
+            declared = {slot for slot in declared if slot[1] == source}
+        missing = (
+            f"a feed on chain {chain_id}" if name is None else f"a consumer of {name!r} on chain {chain_id}"
+            for name, chain_id in declared - present
+        )
+        self.facts = replace(self.facts, missing_receivers=tuple(sorted(missing)))
 
     async def count_activity(self) -> Sequence[DayActivity] | None:
         if self.window is None or self.facts.searched_since is None:

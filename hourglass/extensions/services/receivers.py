@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.port import ChainLog
@@ -12,7 +13,7 @@ from hourglass.extensions.delivery.contracts.port import DeliveryArguments, Deli
 from hourglass.extensions.delivery.contracts.reimbursement import evaluate_terms
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
-from hourglass.extensions.services.runs import Start
+from hourglass.extensions.services.runs import RunReader, Start, thin_out
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
 from hourglass.records.typed_results import decode_result, format_scaled
@@ -36,6 +37,10 @@ class ReceiverReader:
     latest: RegisteredWorkflow
     starts: Sequence[Start]
     runs: Sequence[Run]
+    payloads: Sequence[bytes]
+    """The payloads whose results are judged separately."""
+    reader: RunReader
+    window_of_source: Window
 
     @property
     def _is_source(self) -> bool:
@@ -131,23 +136,45 @@ class ReceiverReader:
                 receiver,
                 last_effect=ServiceEffect(await self.window.time_of(logs[-1].block), description, result),
             )
-        delivered = {(log.topics[1], int.from_bytes(log.topics[2])) for log in logs}
-        results = [run for run in self.runs if await self._has_result_for(run, receiver)]
-        missing: list[Undelivered] = []
-        for run in sorted(results, key=lambda run: run.completions[receiver.phase], reverse=True):
-            if (run.state.execution_id, receiver.phase) in delivered:
-                break
-            missing.append(Undelivered(run.state.execution_id, run.completions[receiver.phase].at))
-            if len(missing) == 1 and (latest := await self._examine(run, receiver, consumer)) is None:
-                return receiver
-        if not missing or latest is None:
-            return receiver
-        # The oldest missing result decides when the consumer is overdue, so that newer results cannot hide that.
-        is_waiting = latest.awaits_finality and len(missing) == 1
-        return replace(
-            receiver,
-            undelivered=replace(latest, completed_at=missing[-1].completed_at, awaits_finality=is_waiting),
+        delivered = {log.topics[1] for log in logs if int.from_bytes(log.topics[2]) == receiver.phase}
+        groups = [
+            self.starts,
+            *([start for start in self.starts if start.payload == payload] for payload in self.payloads),
+        ]
+        pending = dict.fromkeys(
+            tuple(takewhile(lambda start: start.execution not in delivered, group)) for group in groups
         )
+        missing = [
+            each for starts in pending if (each := await self._find_undelivered(starts, receiver, consumer))
+        ]
+        worst = min(
+            missing,
+            key=lambda each: (each.refusal is None, each.awaits_finality, each.completed_at),
+            default=None,
+        )
+        return replace(receiver, undelivered=worst)
+
+    async def _find_undelivered(
+        self, starts: Sequence[Start], receiver: Receiver, consumer: Consumer
+    ) -> Undelivered | None:
+        """Examine the executions since a delivered one. The oldest result shows whether a busy service is overdue."""
+        known = {run.state.execution_id: run for run in self.runs}
+        chosen = {*known, *(start.execution for start in thin_out(starts))}
+        runs = [
+            known.get(start.execution) or await self.reader.read(self.window_of_source, start)
+            for start in starts
+            if start.execution in chosen
+        ]
+        results = [run for run in runs if await self._has_result_for(run, receiver)]
+        if not results or (latest := await self._examine(results[0], receiver)) is None:
+            return None
+        oldest = results[-1].completions[receiver.phase]
+        if self._is_source:
+            return replace(latest, completed_at=oldest.at)
+        final = await last_final_block(
+            self.sources.chain, consumer.confirmations or 0, self.window_of_source.head.number
+        )
+        return replace(latest, completed_at=oldest.at, awaits_finality=oldest.block > final)
 
     async def _has_result_for(self, run: Run, receiver: Receiver) -> bool:
         if receiver.phase not in run.completions:
@@ -157,14 +184,13 @@ class ReceiverReader:
         )
         return run.version == self.latest or (consumer is not None and consumer.account == receiver.address)
 
-    async def _examine(self, run: Run, receiver: Receiver, consumer: Consumer) -> Undelivered | None:
+    async def _examine(self, run: Run, receiver: Receiver) -> Undelivered | None:
         """Return why a result is not delivered, or None if the consumer does not need it."""
         chain, deliveries, end = self.sources.chain, self.sources.deliveries, run.completions[receiver.phase]
         execution, completed = run.state.execution_id, run.state.phase(receiver.phase).completed
         missing = Undelivered(execution, end.at)
         if not self._is_source or deliveries is None or completed is None:
-            final = await last_final_block(chain, consumer.confirmations or 0, (await chain.head()).number)
-            return replace(missing, awaits_finality=end.block > final)
+            return missing
         number = await deliveries.get_execution_number(execution)
         arguments = DeliveryArguments(
             execution, receiver.phase, number, completed.result, run.state.workflow_id

@@ -1,6 +1,7 @@
 """Finds a service's recent executions. Anyone may start a workflow, so only the author's own executions count."""
 
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -9,7 +10,9 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.services.facts import PhaseEnd, Run
-from hourglass.extensions.services.sources import Window
+from hourglass.extensions.services.recent_logs import MAX_LOGS
+from hourglass.extensions.services.sources import Window, fields_of
+from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.reasons import Reason
 from hourglass.records.event_log import REORG_DEPTH
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -22,6 +25,8 @@ MAX_VERSIONS = 4
 """The most versions whose executions are searched."""
 MAX_RUNS = 12
 """The most executions whose phases are read."""
+EDGE_RUNS = 3
+"""The latest executions of each payload that are read in addition."""
 MAX_CACHED_RUNS = 1_024
 
 
@@ -32,11 +37,36 @@ class Start(NamedTuple):
     log_index: int
     execution: ExecutionId
     version: RegisteredWorkflow
+    payload: bytes
+
+
+async def find_trusted_starters(window: Window, deliveries: Address, creator: Address) -> set[Address]:
+    """Return the accounts that the creator now trusts to start its workflows. Raises ChainError."""
+    since_deployment = replace(window, first=await window.chain.start_block())
+    changes = [
+        fields_of("Deliveries", log)
+        for log in await since_deployment.logs("Deliveries", deliveries, "StarterSet", creator)
+    ]
+    return {
+        starter
+        for starter, is_trusted in {each["starter"]: each["trusted"] for each in changes}.items()
+        if is_trusted
+    }
+
+
+def thin_out(starts: Sequence[Start]) -> list[Start]:
+    """Return the first few starts, ever fewer of the others, and the last few."""
+    last = len(starts) - 1
+    return [
+        start
+        for number, start in enumerate(starts)
+        if min(number, last - number) < EDGE_RUNS or number.bit_count() == 1
+    ]
 
 
 async def find_starts(window: Window, latest: RegisteredWorkflow, starters: set[Address]) -> list[Start]:
     """Return the executions that these accounts started in the window, latest first. Raises ChainError."""
-    chain, starts = window.chain, list[Start]()
+    chain, starts, throttle = window.chain, list[Start](), LoopThrottle()
     identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
     registered = await window.logs(MACHINE, chain.state_machine, "WorkflowRegistered", None, latest.creator)
     for number in range(latest.version, max(0, latest.version - MAX_VERSIONS), -1):
@@ -45,10 +75,14 @@ async def find_starts(window: Window, latest: RegisteredWorkflow, starters: set[
         find = partial(
             window.logs, MACHINE, chain.state_machine, "WorkflowExecutionStarted", None, version.workflow_id
         )
-        # A query for each starter keeps third parties from crowding the author's executions out of the result.
-        for log in [log for starter in sorted(starters) for log in await find(starter)]:
+        if len(logs := list(await find())) >= MAX_LOGS:
+            # Third parties must not be able to crowd the author's executions out of the result.
+            logs = [log for starter in sorted(starters) for log in await find(starter)]
+        for log in logs:
             if Address(log.topics[3][-ADDRESS_BYTES:]) in starters:
-                starts.append(Start(log.block, log.log_index, ExecutionId(log.topics[1]), version))
+                payload = fields_of(MACHINE, log)["payload"]
+                starts.append(Start(log.block, log.log_index, ExecutionId(log.topics[1]), version, payload))
+                await throttle.pause()
         if not any(log.topics[1] == version.workflow_id for log in registered):
             break  # It was already the latest version when the window began.
     return sorted(starts, key=lambda start: start[:2], reverse=True)

@@ -7,6 +7,7 @@ from hourglass.extensions.services.health import ServiceFunds, ServiceHealth, Se
 from hourglass.records.result_text import truncate
 from hourglass.workflow.schedules import DAY_S
 
+IMMINENT_S = 600
 MAX_PROBLEMS = 5
 MAX_RESULT_CHARS = 60
 PROBLEM_LABELS = {
@@ -72,7 +73,9 @@ def _describe_duration(until: int | None, now: int) -> str:
     if until is None:
         return ""
     return (
-        f", enough for about {describe_span(until - now)}" if until > now else ", which is about to run out"
+        f", enough for about {describe_span(until - now)}"
+        if until > now + IMMINENT_S
+        else ", which is about to run out"
     )
 
 

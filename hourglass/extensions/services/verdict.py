@@ -18,7 +18,14 @@ from hourglass.extensions.schedules.contracts.status import (
     format_ether,
     format_time,
 )
-from hourglass.extensions.services.facts import Receiver, Run, ServiceFacts, TableUse, Trigger
+from hourglass.extensions.services.facts import (
+    Receiver,
+    Run,
+    ServiceFacts,
+    TableUse,
+    Trigger,
+    separate_payloads,
+)
 from hourglass.extensions.services.health import ServiceEffect, ServiceHealth, ServiceProblem, ServiceState
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProgress, Progress
@@ -36,6 +43,7 @@ EVIDENCE_S = 300
 """The time for which a result on the chain shows that operators and an aggregator are running."""
 SHORT_NOTICE_S = 6 * 3_600
 """The notice of a table's expiry on a chain whose tables have no known interval."""
+PUBLISH_ADVICE = "Run `hourglass release publish` again, which completes an interrupted publication."
 HARMLESS = frozenset({Reason.OPERATOR_ABSENT, Reason.KEYS_DROPPED})
 """The problems of a stream that leave it working. The AVS's own alerts cover them."""
 PARTIAL = frozenset({Reason.KEY_STALE})
@@ -61,6 +69,23 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
         *(problem for use in facts.tables for problem in _judge_table(use, start_state)),
         *_judge_open_phases(open_phases),
         *_judge_outcomes(facts, open_phases),
+        *(
+            problem
+            for payload in separate_payloads(
+                (each.schedule for each in facts.triggers), facts.runs, facts.now
+            )
+            for problem in _judge_outcomes(*_only_payload(facts, open_phases, payload))
+        ),
+        *_judge_unreported(facts, open_phases),
+        *(
+            _problem(
+                UNHEALTHY,
+                Reason.SERVICE_STOPPED,
+                f"The project declares {each}, but the latest version has none.",
+                PUBLISH_ADVICE,
+            )
+            for each in facts.missing_receivers
+        ),
         *_judge_funds(facts),
         *unread,
     ]
@@ -114,7 +139,7 @@ def _judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[Servic
         status = describe_schedule(paused, facts.now)
         yield _problem(state, Reason.SERVICE_STOPPED, status.sentence, status.advice)
     elif facts.expects_schedule and not facts.unread:
-        detail = "The project declares a trigger, but no schedule on the chain starts it."
+        detail = "No schedule on the chain starts it."
         yield _problem(state, Reason.SERVICE_STOPPED, detail)
 
 
@@ -122,7 +147,7 @@ def _judge_trigger(facts: ServiceFacts, trigger: Trigger, state: ServiceState) -
     schedule = trigger.schedule
     if not trigger.is_trusted:
         detail = f"The creator does not trust its schedule {schedule.schedule} to start executions."
-        advice = "Run `hourglass release publish` again, which authorizes the project's schedules."
+        advice = PUBLISH_ADVICE
         yield _problem(state, Reason.START_UNAUTHORIZED, detail, advice)
     if (
         (limits := schedule.limits)
@@ -280,8 +305,32 @@ def _judge_outcomes(
                 if not (is_idle_watch or is_replaced):
                     settled.add(index)
                     outcome = "timed out" if status is PhaseStatus.TIMED_OUT else "could not start"
-                    detail = f"Phase {definition.name!r} {outcome} in its latest execution, {run.label}."
+                    detail = f"Phase {definition.name!r} {outcome} in execution {run.label}, and has not worked since."
                     yield _problem(UNHEALTHY, Reason.QUORUM_NOT_REACHED, detail, _why(run.label))
+
+
+def _only_payload(
+    facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]], payload: bytes
+) -> tuple[ServiceFacts, Sequence[tuple[Run, PhaseProgress]]]:
+    runs = tuple(run for run in facts.runs if run.state.payload == payload)
+    return replace(facts, runs=runs), [
+        (run, phase) for run, phase in open_phases if run.state.payload == payload
+    ]
+
+
+def _judge_unreported(
+    facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]]
+) -> Iterator[ServiceProblem]:
+    """Yield the phases that have long been open, although no aggregator that responds works on them."""
+    reported = {(run.label, phase["phase"]) for run, phase in open_phases}
+    for run in _running(facts) if _current_reports(facts) else ():
+        for index in run.state.open_phases:
+            definition, started = run.version.definition.phases[index], run.state.phase(index).started
+            is_old = started is not None and facts.now - (started.deadline - definition.timeout_s) > GRACE_S
+            if is_old and not definition.is_stream and (run.label, index) not in reported:
+                detail = f"No aggregator reports on phase {definition.name!r}, which is open."
+                yield _problem(UNKNOWN, Reason.HEALTH_UNKNOWN, detail, _why(run.label))
+                return
 
 
 def _newer(facts: ServiceFacts, run: Run) -> Sequence[Run]:
@@ -355,7 +404,7 @@ def _last_effect(
     facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]]
 ) -> ServiceEffect | None:
     effects = [receiver.last_effect for receiver in facts.receivers if receiver.last_effect is not None]
-    if facts.receivers or facts.searched_since is None:
+    if facts.receivers or facts.missing_receivers or facts.searched_since is None:
         return max(effects, key=lambda effect: effect.at, default=None)
     for run in facts.runs:
         if run.state.status is ExecutionStatus.COMPLETED and run.completions:

@@ -13,10 +13,10 @@ from hourglass.monitoring.alerts.rules import MINUTE_S, AlertSeverity, Rule
 from hourglass.monitoring.alerts.watch import send_notifications
 from hourglass.monitoring.alerts.webhook import Webhook
 
-METRIC = "hourglass_service_state"
+METRIC = "affected_services"
 REMEDY = "Run `hourglass status` in the project."
 RULES = {
-    state: Rule(name, MetricSeries(f"{METRIC}_{state.value}") > 0, after_s, severity, summary, REMEDY)
+    state: Rule(name, MetricSeries(METRIC) > 0, after_s, severity, summary, REMEDY)
     for state, name, after_s, severity, summary in (
         (
             ServiceState.UNHEALTHY,
@@ -52,23 +52,37 @@ class ServiceAlerts:
         default_factory=lambda: [AlertGroup(rule, {"job": "hourglass-services"}) for rule in RULES.values()]
     )
     _metrics: MetricHistory = field(default_factory=MetricHistory)
+    _known: dict[str, ServiceHealth] = field(default_factory=dict)
+    """Each service's latest verdict that was not unknown. A failed read neither resolves an alert nor delays it."""
 
     def evaluate(self, verdicts: Sequence[ServiceHealth], now: float) -> None:
         """Update the alerts. The first verdicts fire at once, because nothing shows how long they have held."""
-        families = [GaugeMetricFamily(f"{METRIC}_{state.value}", "", labels=["service"]) for state in RULES]
-        for family, state in zip(families, RULES, strict=True):
-            for health in verdicts:
-                family.add_metric([health.name], health.state is state)
-        causes = {health.name: health.problems[0] for health in verdicts if health.problems}
-
-        def cause_of(_label: str, name: str) -> HourglassError:
-            return HourglassError(causes[name].reason, f"{causes[name].detail} {causes[name].advice}")
-
+        unknown = [health for health in verdicts if health.state is ServiceState.UNKNOWN]
+        self._known |= {health.name: health for health in verdicts if health not in unknown}
+        ailing = [health for health in self._known.values() if health.state.needs_attention]
         earlier = () if self._metrics.now else (now - max(rule.after_s for rule in RULES.values()),)
+        critical, at_risk, unreadable = self.groups
         for time in (*earlier, now):
-            self._metrics.update(families, time)
-            for group in self.groups:
-                group.evaluate(self._metrics, cause_of)
+            self._evaluate(
+                critical, [health for health in ailing if health.state is ServiceState.UNHEALTHY], time
+            )
+        # A service that keeps changing between the two states gets at least the warning.
+        covered = {alert.labels["service"] for alert in critical.alerts.values() if alert.is_firing}
+        warned = [
+            health for health in ailing if health.state is ServiceState.AT_RISK or health.name not in covered
+        ]
+        for time in (*earlier, now):
+            self._evaluate(at_risk, warned, time)
+            self._evaluate(unreadable, unknown, time)
+
+    def _evaluate(self, group: AlertGroup, affected: Sequence[ServiceHealth], time: float) -> None:
+        family, causes = GaugeMetricFamily(METRIC, "", labels=["service"]), {}
+        for health in affected:
+            problem = health.problems[0]
+            family.add_metric([health.name], 1)
+            causes[health.name] = HourglassError(problem.reason, f"{problem.detail} {problem.advice}")
+        self._metrics.update([family], time)
+        group.evaluate(self._metrics, lambda _label, name: causes[name])
 
     async def notify(self, webhook: Webhook) -> None:
         """Send the due notifications. Raises WebhookError, after which the next call sends the current state."""

@@ -4,44 +4,53 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault_reader import read_events
 from hourglass.chain.transactions.account import load_account
 from hourglass.errors import ConfigError, HourglassError
-from hourglass.extensions.services.facts import ServiceFacts
+from hourglass.extensions.services.facts import DeclaredService, ServiceFacts
 from hourglass.extensions.services.health import ServiceHealth
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.outlines import Outlines
+from hourglass.operations.project.settings import load_project
 from hourglass.operations.services.sources import open_service_reader
 from hourglass.reasons import Reason
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
 CREATOR_ADVICE = "Pass --creator with the address of the account or Safe that publishes the service."
 
 
-class DeclaredService(NamedTuple):
-    """A workflow's name, and whether its project declares a trigger for it."""
-
-    name: str
-    expects_schedule: bool = False
-
-    @classmethod
-    def of(cls, workflow: Workflow) -> "DeclaredService":
-        """Return the service of a loaded workflow."""
-        return cls(workflow.name, bool(workflow.schedules or workflow.awaited or workflow.awaited_results))
+def declare_service(definition: WorkflowDefinition, has_triggers: bool) -> DeclaredService:
+    """Return the service of a workflow that was compiled from its code."""
+    receivers = frozenset(
+        (phase.name, consumer.chain_id)
+        for phase in definition.phases
+        for consumer in filter(None, (phase.consumer, *phase.remote_consumers))
+    )
+    return DeclaredService(definition.name, has_triggers, receivers)
 
 
-def list_declared_services(project: Path) -> list[DeclaredService]:
+def list_declared_services(folder: Path, network: NetworkConfig) -> list[DeclaredService]:
     """Return the project's workflows. Their files are executed. Raises ConfigError or DefinitionError."""
-    return [
-        DeclaredService(outline.definition.name, outline.payloads is None or bool(outline.payloads))
-        for outline in Outlines(project).of_project()
-    ]
+    project, services = load_project(folder), []
+    every_chain = (network.chain.chain_id, *(each.chain_id for each in network.chains))
+    for outline in Outlines(folder).of_project():
+        service = declare_service(outline.definition, outline.payloads is None or bool(outline.payloads))
+        feeds = [
+            feed for feed in project.feeds.values() if project.policies[feed.policy].workflow == service.name
+        ]
+        slots = {
+            (feed.phase, chain_id)
+            for feed in feeds
+            for chain_id in feed.chains or every_chain
+            if chain_id in every_chain
+        }
+        services.append(service._replace(receivers=service.receivers | slots))
+    return services
 
 
 def unknown_health(name: str, creator: Address | None, error: HourglassError) -> ServiceHealth:
@@ -75,7 +84,7 @@ class ServiceMonitor:
                 )
         except HourglassError as error:
             return [unknown_health(service.name, self.creator, error) for service in self.services]
-        return [await self._reader.read_health(creator, *service) for service in self.services]
+        return [await self._reader.read_health(creator, service) for service in self.services]
 
     async def _find_creator(self, chain: EvmChain) -> Address:
         blocks = await chain.start_block(), (await chain.head()).number

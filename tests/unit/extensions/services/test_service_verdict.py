@@ -34,7 +34,7 @@ from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from hourglass.workflow.schedules import RecentSpending
+from hourglass.workflow.schedules import RecentSpending, Schedule
 
 NOW, HOUR, DAY, ETHER, GWEI = 1_800_000_000, 3_600, 86_400, 10**18, 10**9
 CREATOR, SCHEDULE, CONSUMER = (Address(bytes([number]) * 20) for number in (1, 2, 3))
@@ -64,11 +64,13 @@ TABLE = TableFacts(
 )
 
 
-def run_of(number, *statuses, status=ExecutionStatus.RUNNING, version=VERSION, at=NOW - HOUR):
+def run_of(
+    number, *statuses, status=ExecutionStatus.RUNNING, version=VERSION, at=NOW - HOUR, deadline=NOW + DAY
+):
     execution, phases, completions = bytes([number]) * 32, {}, {}
     for index, each in enumerate(statuses):
-        deadline = NOW + DAY if each is PhaseStatus.ACTIVE else at
-        started = PhaseStarted(execution, index, 1, OperatorSetId(CREATOR, 1), 0, deadline, bytes(32))
+        ends_at = deadline if each is PhaseStatus.ACTIVE else at
+        started = PhaseStarted(execution, index, 1, OperatorSetId(CREATOR, 1), 0, ends_at, bytes(32))
         completed = None
         if each is PhaseStatus.COMPLETED:
             completed, completions[index] = (
@@ -83,6 +85,10 @@ def run_of(number, *statuses, status=ExecutionStatus.RUNNING, version=VERSION, a
         at,
         completions,
     )
+
+
+def with_payload(run, payload):
+    return replace(run, state=replace(run.state, payload=payload))
 
 
 def report(*reasons, run=1, index=0, age=5, chain_time=NOW):
@@ -170,6 +176,36 @@ CASES = {
         {"runs": (WATCHING, replace(ACTION_FAILED, version=replace(VERSION, workflow_id=bytes(32))))},
         "healthy",
         None,
+    ),
+    "another payload worked since": (
+        {
+            "triggers": (
+                *trigger(),
+                *trigger(
+                    usage=replace(
+                        OVERVIEW.usage, timing=Schedule(when="1m", cron=None, interval_s=60, payload=b"A")
+                    )
+                ),
+            ),
+            "runs": (WATCHING, DONE, with_payload(ACTION_FAILED, b"A")),
+        },
+        "unhealthy",
+        "quorum_not_reached",
+    ),
+    "a payload that no schedule has failed earlier": (
+        {"runs": (WATCHING, DONE, with_payload(ACTION_FAILED, b"A"))},
+        "healthy",
+        None,
+    ),
+    "declared consumer missing": (
+        {"receivers": (), "missing_receivers": ("a feed",)},
+        "unhealthy",
+        "service_stopped",
+    ),
+    "no aggregator works on the action": (
+        WAITING | {"runs": (run_of(5, PhaseStatus.COMPLETED, PhaseStatus.ACTIVE, deadline=NOW + 60),)},
+        "unknown",
+        "health_unknown",
     ),
     "stream failed and ticks again": ({"runs": (WATCHING, STREAM_FAILED)}, "healthy", None),
     "stream failed": (WAITING | {"runs": (STREAM_FAILED,)}, "unhealthy", "quorum_not_reached"),
@@ -339,6 +375,24 @@ def test_an_alert_fires_once_a_problem_lasts_and_resolves_after_it():
         5: [("HourglassServiceUnhealthy", "firing")],
         8: [("HourglassServiceUnhealthy", "resolved")],
     }
+
+
+@pytest.mark.parametrize(
+    ("other", "name"),
+    [
+        ({"latest": None, "unread": ("Down.",)}, "HourglassServiceUnhealthy"),
+        ({"triggers": trigger(lasts_until=NOW)}, "HourglassServiceAtRisk"),
+    ],
+    ids=["unknown", "at risk"],
+)
+def test_a_service_that_alternates_between_bad_states_raises_an_alert_that_stays(other, name):
+    alerts, timeline = ServiceAlerts(), [{}, *[{"is_paused": True}, {"is_paused": True}, other] * 10]
+    sent = [
+        each
+        for minute, changes in enumerate(timeline)
+        for each in notices(alerts, changes, NOW + 60 * minute)
+    ]
+    assert sent == [(name, "firing")]
 
 
 @pytest.mark.parametrize("state", [state for state in ServiceState if state.needs_attention])
