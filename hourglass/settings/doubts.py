@@ -11,7 +11,7 @@ from typing import Any, get_args
 from pydantic import BaseModel, BeforeValidator
 
 from hourglass.settings.model_fields import SettingPath, annotation_at, format_safe_path, iter_setting_values
-from hourglass.settings.quantities import parse_duration_with_unit, parse_stake
+from hourglass.settings.quantities import parse_amount, parse_duration_with_unit, parse_stake
 from hourglass.settings.raw_settings import RawSettings, iter_leaves
 from hourglass.settings.variables import variable_name
 from hourglass.workflow.durations import has_unit
@@ -32,7 +32,7 @@ def find_doubts(given: RawSettings, settings: BaseModel) -> list[str]:
         if has_variable_reference(value)
     ]
     for path, parsers, value in _iter_parsed(settings):
-        if path in leaves and (problem := _explain_bare_number(parsers, leaves[path], value)):
+        if path in leaves and (problem := _explain_bare_number(path, parsers, leaves[path], value)):
             problems.append((path, problem))
     return [
         f"{given.nearest_origin(path)}: `{format_safe_path(path)}` {problem}."
@@ -56,11 +56,14 @@ def explain_variable_reference(given: RawSettings, model: type[BaseModel], path:
     return f"refers to a variable, which is not expanded: {remedy}"
 
 
-def _explain_bare_number(parsers: set[Callable[..., Any]], written: object, value: object) -> str:
+def _explain_bare_number(
+    path: SettingPath, parsers: set[Callable[..., Any]], written: object, value: object
+) -> str:
     if not isinstance(value, int):
         return ""
     is_bare = not str(written).rstrip()[-1:].isalpha()
-    if parse_stake in parsers and is_bare and 0 < value < SMALLEST_TOKEN:
+    is_stake = parse_stake in parsers or (parse_amount in parsers and path[-1] == "min_stake")
+    if is_stake and is_bare and 0 < value < SMALLEST_TOKEN:
         return (
             f"has no unit, so it is only {value} wei: write `{value} ether` for {value} tokens with 18 decimals, "
             f"or `{value} wei` to keep it"

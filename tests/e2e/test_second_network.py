@@ -48,7 +48,9 @@ def write_down(network: LocalNetwork, project: Path) -> None:
     }
     settings["bus"] = {"url": network.nats.url}
     (project / "network.yaml").write_text(yaml.safe_dump(settings), "utf-8")
-    rules = (project / "hourglass.yaml").read_text("utf-8").replace("delay: 2d", "delay: 3s")
+    rules = (
+        (project / "hourglass.yaml").read_text("utf-8").replace("delay: 2d", "delay: 3s, min_stake: 1 wei")
+    )
     for file in (project / "workflow.py", project / "markets.py"):
         code = file.read_text("utf-8")
         file.write_text(code.replace("operator_set=1,", 'operator_set=1, required_stake="1 wei",'), "utf-8")

@@ -219,7 +219,7 @@ async def test_replacing_a_pull_feed_that_cannot_check_decimals_warns_about_its_
     path.write_text(path.read_text().replace("MarketPolicy", "NewPolicy"))
     edit(service, "markets.py", "decimals=None,", "decimals=6,")
     edit(service, "markets.py", "-> dict[str, int]", "-> dict[str, Decimal]")
-    assert "decimals" not in await deploy_notes()
+    assert "cannot check decimals" not in await deploy_notes()
     await service.command("workflow register markets.py")
     assert not any(about.startswith("KeyedFeed") for about in await named_by_doctor())
     service.contracts[old["MarketFeed"]] = "KeyedFeed"

@@ -1,17 +1,21 @@
 """A policy takes its terms from the workflow once. A later edit neither relaxes it nor moves its consumers."""
 
+import asyncio
 from unittest.mock import AsyncMock
 
 import pytest
 from integration.test_feed_meaning import edit, publish
 from integration.test_shipped_settings import Service, service
 from shared_chain import evm
+from typer.testing import CliRunner
 
+from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.project import LocalProject
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_of
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.workflow_files import load_workflow
@@ -102,3 +106,90 @@ async def test_a_local_network_deploys_a_feed_for_real_chains_and_keeps_it_conne
         before = (await payer.chain.head()).number
         await project.register(payer, load_workflow("workflow.py"))
         assert (project.feeds, (await payer.chain.head()).number) == ({"Feed": feed}, before)
+
+
+def imitate_real_network(service: Service, monkeypatch: pytest.MonkeyPatch, template: str) -> None:
+    for module in ("project.contracts", "project.policies", "project.resolved", "declared.feeds"):
+        monkeypatch.setattr(f"hourglass.operations.{module}.LOCAL_CHAIN", -1)
+    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    write_project(service.folder, template)
+    owners = f'owners: {{{service.anvil.chain_id}: "{service.third_party}"}}'
+    edit(service, "hourglass.yaml", "policies:", f"{owners}\npolicies:")
+    edit(service, "workflow.py", "operator_set=1,", "operator_set=1, required_stake=50,")
+
+
+async def require_free_refusal(service: Service, command: str, problem: str) -> None:
+    before = (await evm(service.world).head()).number
+    with pytest.raises(ConfigError, match=problem):
+        await service.command(command)
+    assert (await evm(service.world).head()).number == before
+
+
+async def notes_of(service: Service, command: str) -> str:
+    words = [*command.split(), "--network", str(service.folder.with_name("network.yaml"))]
+    ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+    assert ran.exit_code == 0, ran.output
+    return " ".join(ran.stderr.split())
+
+
+async def test_terms_are_checked_and_shown_before_any_gas_is_spent_and_then_stay(
+    service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    imitate_real_network(service, monkeypatch, "keeper")
+    edit(service, "hourglass.yaml", "stand_ins:\n  Target: [Auctions]\n", "")
+    edit(service, "hourglass.yaml", "contracts:\n", "contracts:\n  Target: [Auctions]\n")
+    await require_free_refusal(service, "deploy contracts", "only 50 wei")
+    edit(service, "hourglass.yaml", "delay: 2d", "delay: 2d, min_stake: 100 ether")
+    await require_free_refusal(service, "deploy contracts", "below the policy's `min_stake`")
+    edit(service, "hourglass.yaml", "100 ether", "50 wei, threshold: 90%")
+    await require_free_refusal(service, "deploy contracts", "below the policy's `threshold`")
+    edit(service, "hourglass.yaml", ", threshold: 90%", "")
+    edit(service, "hourglass.yaml", "$Target", "$Typo")
+    await require_free_refusal(service, "deploy contracts", "Typo is unknown")
+    edit(service, "hourglass.yaml", "$Typo", "$Target")
+
+    chain, file = evm(service.world), service.folder / "addresses.json"
+    before, planned = (await chain.head()).number, await service.command("deploy contracts --dry-run")
+    assert ((await chain.head()).number, file.exists()) == (before, False)
+    shown = await notes_of(service, "deploy contracts")
+    for term in (
+        "operator_sets: [1] threshold: 66.67% min_stake: 50 wei delay: 2d list_starters: false",
+        "subscription.phase_index: 1 (perform)",
+        "(only the empty payload) subscription.max_result_age: 10m",
+    ):
+        assert term in shown
+    deployed = read_addresses(service.folder, chain.chain_id)
+    assert {row["contract"]: row["address"] for row in planned} == {n: str(a) for n, a in deployed.items()}
+
+    edit(service, "workflow.py", 'keeper.every("1m")', 'keeper.on_event(TARGET, "Placed(uint256)")')
+    assert not (await ResolvedProject.read(service.folder, chain)).policy("Policy").list_starters
+    warned = await notes_of(service, "deploy contracts")
+    assert ("Forwarder at" in warned, "Policy at" in warned) == (True, False)
+    file.write_text(file.read_text().replace("Forwarder", "Earlier"))
+    await require_free_refusal(service, "deploy contracts", "policy allow-starter")
+
+
+async def test_a_published_policy_gets_no_second_copy(
+    service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    imitate_real_network(service, monkeypatch, "price-oracle")
+    mirror = service.anvil.rpc_url.replace("http", "https")  # no agent runs, so nothing requests it
+    command = f"release publish --yes --force --mirror {mirror}"
+    await require_free_refusal(service, command, "only 50 wei")
+    edit(service, "hourglass.yaml", "delay: 2d}\n  Market", "delay: 2d, min_stake: 50 wei}\n  Market")
+    await require_free_refusal(service, "deploy contracts", "has no `min_stake`")
+    (feed,) = (await service.command(command))["feeds"]
+
+    edit(service, "hourglass.yaml", "markets.py,", "markets.py, min_stake: 0,")
+    await service.command("deploy contracts")
+    assert {*read_addresses(service.folder, service.anvil.chain_id)} == {
+        "MarketPolicy",
+        "MarketFeed",
+        "Market",
+    }
+    assert (await service.command(f"{command} --dry-run"))["feeds"] == [feed]
+
+    edit(service, "hourglass.yaml", "contracts:\n", "contracts:\n  Reader: [PaperMarket, $Policy, 30]\n")
+    assert "different code" not in await notes_of(service, "deploy contracts")
+    assert str(read_addresses(service.folder, service.anvil.chain_id)["Policy"]) == feed["policy"]
+    assert (await service.command(f"{command} --dry-run"))["feeds"] == [feed]

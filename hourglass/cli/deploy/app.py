@@ -54,8 +54,13 @@ from hourglass.operations.feeds.consumers import (
 )
 from hourglass.operations.feeds.subscribing import PolicyOptions
 from hourglass.operations.project.changes import changed_contract_message, changed_contracts
-from hourglass.operations.project.contracts import deploy_contracts, deploy_destination_contracts
+from hourglass.operations.project.contracts import (
+    DeployOptions,
+    deploy_contracts,
+    deploy_destination_contracts,
+)
 from hourglass.operations.project.outlines import Outlines
+from hourglass.operations.project.published_policies import find_published_policies
 from hourglass.operations.project.references import read_references
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project, require_project
@@ -296,6 +301,10 @@ async def contracts(
         int | None,
         typer.Option(help="Deploy `destination_contracts` on the destination chain with this ID instead."),
     ] = None,
+    dry_run: Annotated[
+        bool,
+        typer.Option("--dry-run", help="Show each new contract's address and arguments, and send nothing."),
+    ] = False,
     output: Output = Format.table,
 ) -> None:
     """Deploy the contracts listed in the project's hourglass.yaml, and save their addresses in addresses.json.
@@ -304,15 +313,20 @@ async def contracts(
     redeployed.
     """
     folder, source, payer = require_project(), await context.chain(), await context.payer(chain)
-    outlines = Outlines(folder)
+    published = await find_published_policies(await context.payer() if chain else payer, folder, payer.chain)
+    outlines, options = Outlines(folder), DeployOptions(published, shows_terms=True, is_dry_run=dry_run)
     if chain is None:
         deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
         deliveries_address = None if deliveries_contract is None else deliveries_contract.address
-        deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address, outlines)
+        deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address, outlines, options)
     else:
         deliveries_address = parse_address_argument(context.destination_chain(chain).deliveries)
-        deploying = deploy_destination_contracts(folder, source, payer.sender, deliveries_address, outlines)
-    deployed = await await_with_progress("Deploying the project's contracts", deploying)
+        deploying = deploy_destination_contracts(
+            folder, source, payer.sender, deliveries_address, outlines, options
+        )
+    deployed = await await_with_progress(
+        f"{'Planning' if dry_run else 'Deploying'} the project's contracts", deploying
+    )
     if chain is None and load_project(folder).destination_contracts:
         print_note(
             "→ Run this command with --chain ID for each chain that needs the `destination_contracts`."

@@ -1,7 +1,9 @@
 """Reviews a workflow before registration: its definition, handler code, contracts and the network's state."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any
 
 from rich.markup import escape
@@ -26,6 +28,8 @@ from hourglass.extensions.delivery.contracts.remote_consumers import reports_cli
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.changes import review_contracts
+from hourglass.operations.project.settings import find_project, load_project
+from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.local_source import definition_on_network
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
 from hourglass.operations.review.funding_review import FundingReview
@@ -43,6 +47,7 @@ from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
+from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
@@ -113,6 +118,7 @@ async def review_workflow(
     except DefinitionError as error:
         return WorkflowReview(name, None, [Finding(Severity.ERROR, error.rule, error.detail)])
     findings = offline_findings(workflow, definition, triggers)
+    findings = [*findings, *_review_stakes(spec, definition, network)]
     starts = len(workflow.schedules) + len(workflow.awaited) + len(workflow.awaited_results)
     tolerances: dict[int, StakeTolerance] = {
         phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))
@@ -135,6 +141,23 @@ async def review_workflow(
         network_review=network_review,
     )
     return _with_estimates(online, spec, workflow, network_review.tariff or ASSUMED_TARIFF)
+
+
+def _review_stakes(spec: str, definition: WorkflowDefinition, network: NetworkConfig | None) -> list[Finding]:
+    """Warn about a tiny stake where it can become immutable: on a real network, or in a policy that follows it."""
+    file, policies = Path(spec.partition(":")[0]).resolve(), []
+    with suppress(ConfigError):  # the commands that need the file report its errors
+        if folder := find_project(file if file.is_file() else None):
+            policies = [
+                policy
+                for policy in load_project(folder).policies.values()
+                if policy.workflow in ("", definition.name)
+                or (folder / policy.workflow.partition(":")[0]).resolve() == file
+            ]
+    is_real = network is not None and network.chain.chain_id != LOCAL_CHAIN
+    if is_real or any(policy.follows_workflow for policy in policies):
+        return review_stakes(definition, next(iter(policies), None))
+    return []
 
 
 def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tariff: Tariff) -> WorkflowReview:

@@ -43,6 +43,7 @@ from hourglass.operations.policies.meanings import has_meaning
 from hourglass.operations.project.policies import require_separate_owner
 from hourglass.operations.project.policy_terms import require_no_relaxation
 from hourglass.operations.project.settings import ProjectConfig
+from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
@@ -125,6 +126,9 @@ class PolicyPlanner:
                 'for every phase, as in `Workflow(…, required_stake="100 ether")`. To accept any stake, give the '
                 "policy `min_stake: 0`."
             )
+        # Earlier releases accepted a tiny stake beside `operator_sets`.
+        if self.project.policies[self.name].follows_workflow and source_id != LOCAL_CHAIN:
+            require_plausible_stake(rules.min_stake, self.project.policies[self.name])
         await require_separate_owner(
             target.chain, {"source_chain_id": source_id, "owner": terms.owner, "creator": target.address}
         )
@@ -192,7 +196,7 @@ class PolicyPlanner:
         differences = await find_differences(chain, design.contract, feed.address, design.terms)
         self.address = self.address or policy.address
         if policy.address != self.address and is_listed and not differences:
-            # `hourglass deploy contracts` deploys every entry of `policies` that addresses.json lacks.
+            # In earlier releases, `hourglass deploy contracts` deployed a second copy of a published policy.
             raise invalid_config_error(
                 f"{subject} has the policy {policy.address}, but addresses.json lists {self.address} as {self.name}, "
                 f"for example after `hourglass deploy contracts`. To keep the feed, delete {self.name} from "

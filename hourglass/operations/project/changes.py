@@ -41,7 +41,7 @@ def changed_contracts(
         contracts = project.destination_contracts
     references = with_project_references(project, references, chain_id)
     for name in (*project.policies, *contracts):
-        if name not in deployed:
+        if name not in deployed or name in resolved.adopted:
             continue
         with suppress(ConfigError):
             if name in project.policies:

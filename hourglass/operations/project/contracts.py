@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -19,15 +19,16 @@ from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.descriptions import describe_arguments, describe_policy
 from hourglass.operations.project.feed_settings import HASHED_TEXT
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
-from hourglass.operations.project.policy_settings import PolicyConfig
-from hourglass.operations.project.policy_terms import require_no_relaxation
+from hourglass.operations.project.policy_terms import explain_rejection, require_no_relaxation
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
 from hourglass.operations.project.settings import ContractSpec, load_project
 from hourglass.operations.project.stated_decimals import read_stated_decimals
+from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.operations.safe_mode import is_simulated
 from hourglass.project.contract_addresses import (
     ADDRESSES,
@@ -57,12 +58,35 @@ class DeployedProjectContract:
     """The gas used by the deployment, or 0 if the contract already existed."""
 
 
+@dataclass(frozen=True, slots=True)
+class DeployOptions:
+    """The choices of `hourglass deploy contracts`."""
+
+    published: Mapping[str, Address] = field(default_factory=dict)
+    """The policies that `release publish` has deployed on the chain, by name."""
+    shows_terms: bool = False
+    is_dry_run: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Creation:
+    """An entry that has no address yet, or one that it may lose."""
+
+    name: str
+    contract: str
+    code: bytes
+    terms: Sequence[str]
+    arguments: Sequence[Any] = ()
+    libraries: Sequence[bytes] = ()
+
+
 async def deploy_contracts(
     folder: Path,
     chain: EvmChain,
     sender: ReportingSender,
     deliveries: Address | None,
     outlines: Outlines | None = None,
+    options: DeployOptions | None = None,
 ) -> list[DeployedProjectContract]:
     """Deploy the project's contracts that have no address on this chain. On a local chain, also redeploy changed ones.
 
@@ -78,7 +102,8 @@ async def deploy_contracts(
         )
     references = await read_references(chain, sender.account.address, deliveries)
     resolved = await ResolvedProject.read(folder, chain, outlines=outlines)
-    return await _Deployer(resolved, chain, chain, sender, references).deploy(project.all_contracts, known)
+    deployer = _Deployer(resolved, chain, chain, sender, references, options or DeployOptions())
+    return await deployer.deploy(project.all_contracts, known)
 
 
 async def deploy_destination_contracts(
@@ -87,6 +112,7 @@ async def deploy_destination_contracts(
     sender: ReportingSender,
     deliveries: Address,
     outlines: Outlines | None = None,
+    options: DeployOptions | None = None,
 ) -> list[DeployedProjectContract]:
     """Deploy the project's `destination_contracts` on the sender's chain, as `deploy_contracts` does.
 
@@ -97,7 +123,7 @@ async def deploy_destination_contracts(
     known = {} if source.chain_id == LOCAL_CHAIN else read_addresses(folder, chain.chain_id)
     references = await read_references(source, sender.account.address, deliveries, chain)
     resolved = await ResolvedProject.read(folder, source, chain, outlines)
-    deployer = _Deployer(resolved, source, chain, sender, references)
+    deployer = _Deployer(resolved, source, chain, sender, references, options or DeployOptions())
     return await deployer.deploy(resolved.config.destination_contracts, known)
 
 
@@ -110,63 +136,136 @@ class _Deployer:
     chain: EvmChain
     sender: ReportingSender
     references: References
+    options: DeployOptions
 
     async def deploy(
         self, contracts: Mapping[str, ContractSpec], known: dict[str, Address]
     ) -> list[DeployedProjectContract]:
         """Deploy the policies and contracts that are not in `known`, and save each new address."""
-        folder, chain, sender, deployed = self.project.folder, self.chain, self.sender, []
-        project = self.project.config
-        # Resolve every entry first, so that a mistake in the last one costs no gas.
-        names = self.project.deployable_policies(sender.progress.note)
-        policies = {name: await self._resolve_policy(name) for name in names if name not in known}
-        entries = {
-            name: self.project.contract(name, spec) for name, spec in contracts.items() if name not in known
-        }
-        references = with_project_references(project, self.references, chain.chain_id)
+        folder, chain, note = self.project.folder, self.chain, self.sender.progress.note
         recorded = {}
         with suppress(DefinitionError):  # a local chain's invalid entries are overwritten
             recorded = read_addresses(folder, chain.chain_id)
-        for name in (*names, *contracts):
+        # Build every entry first, so that a mistake in the last one costs no gas.
+        addresses, creations = await self._plan(contracts, known, recorded)
+        for name, creation in creations.items():
+            if self.options.shows_terms and not await chain.has_code(addresses[name]):
+                note(f"→ {name} will be a {creation.contract} at {addresses[name]}, deployed with:")
+                for term in creation.terms:
+                    note(f"    {term}")
+        if self.options.is_dry_run:
+            note("This was a dry run. Nothing was sent.")
+            return [DeployedProjectContract(name, address, 0) for name, address in addresses.items()]
+        deployed = []
+        for name, address in addresses.items():
             gas_used = 0
+            if name in creations:
+                gas_used = await self._create(creations[name], addresses, recorded.get(name))
             if name not in known:
-                if name in project.policies:
-                    contract, code = "TrustPolicy", policy_code(policies[name], references)
-                    await require_separate_owner(chain, references)
-                else:
-                    contract, arguments = entries[name]
-                    await self._check_subscription(arguments, known)
-                    code = creation_code(folder, contract, arguments, {**references, **known})
-                    compiled = compiled_contract(folder, contract)
-                    warn_if_unguarded(sender.progress, chain.chain_id, name, compiled.contract)
-                    for library in compiled.libraries:
-                        gas_used += await deploy_if_missing(chain, sender, library)
-                kept = recorded.get(name)
-                if kept and kept in unchanged_addresses(name, contract, code) and await chain.has_code(kept):
-                    known[name] = kept
-                else:
-                    gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name), contract)
-                    known[name] = compute_create2_address(code, create2_salt(name))
-                    if kept and await chain.has_code(kept):
-                        sender.progress.note(f"! {name} has changed, so {known[name]} replaces {kept}.")
-                    if contract in RELAYED_FEEDS:
-                        await self._warn_about_earlier_feeds(name, known[name])
+                known[name] = address
                 if not is_simulated():
                     write_addresses(folder, chain.chain_id, known)
-            deployed.append(DeployedProjectContract(name, known[name], gas_used))
+            deployed.append(DeployedProjectContract(name, address, gas_used))
         if is_simulated():
-            sender.progress.note(
-                f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}."
-            )
+            note(f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}.")
         return deployed
 
-    async def _resolve_policy(self, name: str) -> PolicyConfig:
-        policy, stated = self.project.policy(name), self.project.config.policies[name]
-        if stated.follows_workflow and name not in self.project.deployed:
-            latest = await self.source.latest_workflow(self.sender.account.address, policy.workflow)
+    async def _plan(
+        self,
+        contracts: Mapping[str, ContractSpec],
+        known: Mapping[str, Address],
+        recorded: Mapping[str, Address],
+    ) -> tuple[dict[str, Address], dict[str, _Creation]]:
+        """Return each entry's address, and the entries to create. Nothing is sent."""
+        project, chain, note = self.project, self.chain, self.sender.progress.note
+        names = project.deployable_policies(note)
+        entries = {
+            name: project.contract(name, spec) for name, spec in contracts.items() if name not in known
+        }
+        network = with_project_references(project.config, self.references, chain.chain_id)
+        addresses, creations = dict[str, Address](), dict[str, _Creation]()
+        for name in (*names, *contracts):
+            if name in known or (name in project.adopted and name in self.options.published):
+                addresses[name] = known.get(name) or recorded[name]
+                continue
+            if name in self.options.published and name not in recorded:
+                note(f"{name} is at {self.options.published[name]}, where `release publish` deployed it.")
+                # A listed policy changes the release, so only a contract that needs it is a reason to list it.
+                if any(_mentions(arguments, f"${name}") for _, arguments in entries.values()):
+                    addresses[name] = self.options.published[name]
+                continue
+            if name in entries:
+                references = {**network, **known, **addresses}
+                creation = self._build_contract(name, contracts[name], *entries[name], references)
+                await self._check_subscription(creation.arguments, addresses)
+            else:
+                creation = await self._build_policy(name, network)
+            kept = recorded.get(name)
+            unchanged = unchanged_addresses(name, creation.contract, creation.code)
+            if kept and kept in unchanged and await chain.has_code(kept):
+                addresses[name] = kept
+            else:
+                addresses[name] = compute_create2_address(creation.code, create2_salt(name))
+                creations[name] = creation
+        return addresses, creations
+
+    def _build_contract(
+        self, name: str, spec: ContractSpec, contract: str, arguments: list[Any], references: References
+    ) -> _Creation:
+        folder = self.project.folder
+        code, compiled = (
+            creation_code(folder, contract, arguments, references),
+            compiled_contract(folder, contract),
+        )
+        warn_if_unguarded(self.sender.progress, self.chain.chain_id, name, compiled.contract)
+        terms = []
+        if self.options.shows_terms:
+            labels = {
+                str(value): f"${key}" for key, value in references.items() if isinstance(value, Address)
+            }
+            # `$owner` may be the same account.
+            labels[str(self.sender.account.address)] = "$creator"
+            labels["phase_index"] = self.project.phase_name(name, spec)
+            values = _convert_arguments(compiled.contract.constructor, arguments, references, folder)
+            terms = list(describe_arguments(compiled.contract.constructor_inputs, values, labels))
+        return _Creation(name, contract, code, terms, arguments, compiled.libraries)
+
+    async def _build_policy(self, name: str, references: References) -> _Creation:
+        project = self.project
+        policy, stated = project.policy(name), project.config.policies[name]
+        code = policy_code(policy, references)
+        await require_separate_owner(self.chain, references)
+        if stated.follows_workflow:
+            definition = project.outlines.find(stated.workflow).definition
             with naming_entry(f"policies.{name}"):
-                require_no_relaxation(stated, self.project.outlines.find(stated.workflow).definition, latest)
-        return policy
+                if name not in project.deployed:
+                    latest = await self.source.latest_workflow(self.sender.account.address, policy.workflow)
+                    require_no_relaxation(stated, definition, latest)
+                    if not project.is_local:
+                        require_plausible_stake(policy.min_stake or 0, stated)
+                if rejection := explain_rejection(stated, definition):
+                    if not project.is_local:
+                        raise invalid_config_error(rejection)
+                    self.sender.progress.note(f"! {name}: {rejection}")
+        terms = describe_policy(policy, references["owner"], project.is_local)
+        return _Creation(name, "TrustPolicy", code, terms)
+
+    async def _create(
+        self, creation: _Creation, addresses: Mapping[str, Address], earlier: Address | None
+    ) -> int:
+        """Deploy an entry, and return the gas used."""
+        chain, sender, name, gas_used = self.chain, self.sender, creation.name, 0
+        await self._check_subscription(creation.arguments, addresses)  # a new policy exists only now
+        for library in creation.libraries:
+            gas_used += await deploy_if_missing(chain, sender, library)
+        gas_used += await deploy_if_missing(
+            chain, sender, creation.code, create2_salt(name), creation.contract
+        )
+        if earlier and await chain.has_code(earlier):
+            sender.progress.note(f"! {name} has changed, so {addresses[name]} replaces {earlier}.")
+        if creation.contract in RELAYED_FEEDS:
+            await self._warn_about_earlier_feeds(name, addresses[name])
+        return gas_used
 
     async def _warn_about_earlier_feeds(self, name: str, feed: Address) -> None:
         """A replaced pull feed is neither a consumer nor in `addresses.json`, so no later command can find it."""
@@ -177,18 +276,34 @@ class _Deployer:
                 f"{PROJECT}, delete its consumers from {ADDRESSES}, and run this command again."
             )
 
-    async def _check_subscription(self, arguments: list[Any], known: Mapping[str, Address]) -> None:
-        """Raise ConfigError if a consumer's policy forbids this chain's reporting quorum.
+    async def _check_subscription(self, arguments: Sequence[Any], known: Mapping[str, Address]) -> None:
+        """Raise ConfigError if a consumer's policy forbids this chain's reporting quorum, or an open payload.
 
         The constructor checks this too, but the CREATE2 factory would hide its reason.
         """
         deliveries = self.references.get("deliveries")
         match arguments:
-            case [["$deliveries", _, _, str(name), *_], *_] if isinstance(deliveries, Address):
+            case [["$deliveries", _, _, str(name), *rest], *_] if isinstance(deliveries, Address):
                 address = known.get(name.removeprefix("$"))
                 policy = None if address is None else await policy_at(self.chain, address)
                 if policy is not None and (objection := await policy.objection_to_reporters(deliveries)):
                     raise invalid_config_error(objection)
+                if (
+                    policy is not None
+                    and "$any_payload" in rest
+                    and not await policy.read_one("listsStarters")
+                ):
+                    raise invalid_config_error(
+                        f"A consumer accepts any payload, but policy {policy} lists no starters. Its owner must "
+                        "first list each schedule with `hourglass policy allow-starter`. Otherwise state the "
+                        "consumer's `payload_hash`."
+                    )
+
+
+def _mentions(argument: object, reference: str) -> bool:
+    if isinstance(argument, list):
+        return any(_mentions(item, reference) for item in argument)
+    return argument == reference
 
 
 def create2_salt(name: str) -> bytes:
@@ -219,15 +334,20 @@ def creation_code(folder: Path, name: str, arguments: Sequence[Any], addresses: 
     try:
         if len(arguments) != len(kinds):
             raise ValueError(f"found {len(arguments)} arguments")
-        values = [
-            _convert_argument(parse_type(kind), argument, addresses, folder)
-            for kind, argument in zip(kinds, arguments, strict=True)
-        ]
-        return contract.encode_creation_code(*values)
+        return contract.encode_creation_code(*_convert_arguments(kinds, arguments, addresses, folder))
     except ValueError as error:
         raise invalid_config_error(
             f"The constructor of {name} takes ({', '.join(kinds)}): {error}."
         ) from error
+
+
+def _convert_arguments(
+    kinds: Sequence[str], arguments: Sequence[Any], addresses: References, folder: Path
+) -> list[Any]:
+    return [
+        _convert_argument(parse_type(kind), argument, addresses, folder)
+        for kind, argument in zip(kinds, arguments, strict=True)
+    ]
 
 
 def _convert_argument(kind: AbiType, given: Any, addresses: References, folder: Path) -> Any:

@@ -9,17 +9,11 @@ from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.common.keccak import keccak
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
 from hourglass.operations.feeds.subscribing import DELIVERY_TIME_S
-from hourglass.operations.project.named_arguments import (
-    BOUNDS,
-    LIMITS,
-    SOURCE,
-    SUBSCRIPTION,
-    Parameter,
-    find_stated,
-    struct_name,
-)
+from hourglass.operations.project.argument_units import BOUNDS, LIMITS, SOURCE, SUBSCRIPTION
+from hourglass.operations.project.named_arguments import Parameter, find_stated, struct_name
 from hourglass.operations.project.outlines import Outline, Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
+from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
@@ -63,8 +57,10 @@ class ImpliedArguments:
             case "", "interval", "uint32" if self.reads_stream:
                 return (plan := keyed_plan_of(self._phase)) and plan.interval_s
             case _, "min_stake", _ if struct == LIMITS:
-                # A feed rejects a minimum of zero.
-                return max(self._phase.required_stake, self._policy.min_stake or 0, 1)
+                stake = max(self._phase.required_stake, self._policy.min_stake or 0)
+                if not self.is_local:
+                    require_plausible_stake(stake, self.policies[self._policy_name])
+                return stake or 1  # a feed rejects a minimum of zero
             case _, "max_table_age", _ if struct == LIMITS:
                 return MAX_TABLE_AGE_S  # with the greatest age, the AVS's own limit decides
             case _, "max_age", _ if struct == BOUNDS:
@@ -153,6 +149,11 @@ class ImpliedArguments:
         return self._outline.definition.phases[self.phase_index]
 
     @property
+    def phase_name(self) -> str:
+        """The name of the contract's phase."""
+        return self._phase.name
+
+    @property
     def operator_set(self) -> SetKey:
         """The operator set of the contract's phase."""
         return self._phase.options.avs or None, self._phase.operator_set_id
@@ -167,7 +168,10 @@ class ImpliedArguments:
 
     def _payload_hash(self) -> object:
         if (payloads := self._outline.payloads) is None:
-            if self.reads_stream or not self._policy.list_starters:
+            stated = self.policies[self._policy_name]
+            # The owner of a deployed policy can begin the list later, which the deployment checks.
+            may_list = stated.follows_workflow and "list_starters" not in stated.model_fields_set
+            if self.reads_stream or not (may_list or stated.list_starters):
                 raise ValueError(
                     "events or results start the workflow, so its payload varies: state `payload_hash`"
                     + ("" if self.reads_stream else f", or give {self._policy_name} `list_starters: true`")

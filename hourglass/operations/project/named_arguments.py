@@ -5,26 +5,12 @@ from collections.abc import Callable, Mapping, Sequence
 from difflib import get_close_matches
 from typing import Any
 
-from hourglass.workflow.durations import EXAMPLES, has_unit, whole_seconds
-from hourglass.workflow.phase_arguments import PERCENT, parse_threshold
+from hourglass.operations.project.argument_units import SOURCE, SUBSCRIPTION, convert_integer
 
 Parameter = Mapping[str, Any]
 """An entry of an ABI's `inputs` or `components`."""
 Defaults = Callable[[str, str, str], object]
 """Returns the value of an omitted parameter, or None. It takes the struct ("" for the constructor), name and type."""
-
-SUBSCRIPTION, SOURCE = "GuardedConsumer.Subscription", "StreamProofs.Source"
-LIMITS, BOUNDS = "Quorum.Limits", "BoundedPrices.Bounds"
-DURATIONS = {
-    (SUBSCRIPTION, "max_result_age"),
-    (SOURCE, "table_overlap"),
-    (LIMITS, "max_table_age"),
-    (BOUNDS, "max_age"),
-    (BOUNDS, "stale_after"),
-    (BOUNDS, "change_period"),
-}
-SHARES = {(SOURCE, "threshold"), (BOUNDS, "max_change")}
-"""The members of the library's structs whose unit is known. They are immutable, so a bare number is not guessed at."""
 
 
 def setting_name(parameter: Parameter) -> str:
@@ -78,13 +64,11 @@ def order_arguments(
             value = {}
         if value is None:
             raise ValueError(f"`{path}{name}` is missing: add a value of type {parameter['type']}")
-        if name in stated and isinstance(value, str):
-            _require_unit(struct, name, value, path)
-        ordered.append(_convert(parameter, value, defaults, path + name))
+        ordered.append(_convert(parameter, value, defaults, struct, path + name))
     return ordered
 
 
-def _convert(parameter: Parameter, value: Any, defaults: Defaults, path: str) -> Any:
+def _convert(parameter: Parameter, value: Any, defaults: Defaults, struct: str, path: str) -> Any:
     kind = str(parameter["type"])
     if isinstance(value, dict):
         if kind != "tuple":
@@ -92,28 +76,12 @@ def _convert(parameter: Parameter, value: Any, defaults: Defaults, path: str) ->
         return order_arguments(parameter["components"], value, defaults, struct_name(parameter), f"{path}.")
     if isinstance(value, list) and kind.endswith("]"):
         item = {**parameter, "type": kind.rpartition("[")[0]}
-        return [_convert(item, each, defaults, f"{path}[{index}]") for index, each in enumerate(value)]
+        return [
+            _convert(item, each, defaults, struct, f"{path}[{index}]") for index, each in enumerate(value)
+        ]
     if not isinstance(value, str) or not re.fullmatch(r"u?int\d*", kind):
         return value
-    if PERCENT.fullmatch(value):
-        if re.search(r"\.\d\d0*[1-9]", value):
-            raise ValueError(
-                f"`{path}` is {value}: a share counts basis points, so write at most two decimals"
-            )
-        return int(parse_threshold(value, path))
-    try:
-        return whole_seconds(value) if has_unit(value) else value
-    except ValueError as error:
-        raise ValueError(f"`{path}` is {value}: {error}") from error
-
-
-def _require_unit(struct: str, name: str, value: str, path: str) -> None:
-    if value == "0":
-        return
-    if (struct, name) in DURATIONS and not has_unit(value):
-        raise ValueError(f"`{path}{name}` is {value}: write a duration with its unit, such as {EXAMPLES}")
-    if (struct, name) in SHARES and not PERCENT.fullmatch(value):
-        raise ValueError(f"`{path}{name}` is {value}: write a share with its percent sign, such as 10%")
+    return convert_integer(struct, setting_name(parameter), value, path)
 
 
 def _describe_unknown(key: str, parameters: Sequence[Parameter], path: str) -> str:

@@ -1,7 +1,10 @@
 """The `policies` of `hourglass.yaml`: trust policies that are deployed before the project's contracts."""
 
-from pydantic import Field, field_validator
+from typing import Self
 
+from pydantic import Field, ModelWrapValidatorHandler, PrivateAttr, field_validator, model_validator
+
+from hourglass.settings.doubts import SMALLEST_TOKEN
 from hourglass.settings.quantities import DurationWithUnit, Share, Stake
 from hourglass.settings.types import StrictModel
 
@@ -39,6 +42,13 @@ class PolicyConfig(StrictModel):
     allow_trigger_sources: bool = False
     """Admit phases that the creator's trigger sources fire, with their data."""
 
+    _has_stake_unit: bool = PrivateAttr(default=False)
+
+    @property
+    def confirms_tiny_stake(self) -> bool:
+        """True if the file leaves no doubt about the stake: `min_stake` is 0 or tiny and with a unit."""
+        return self.min_stake == 0 or self._has_stake_unit
+
     @property
     def follows_workflow(self) -> bool:
         """True if the omitted terms come from the workflow."""
@@ -48,6 +58,14 @@ class PolicyConfig(StrictModel):
     def min_threshold(self) -> int | None:
         """The threshold in basis points, or None if it comes from the workflow."""
         return None if self.follows_workflow and "threshold" not in self.model_fields_set else self.threshold
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _record_stake_unit(cls, given: object, handler: ModelWrapValidatorHandler[Self]) -> Self:
+        policy = handler(given)
+        if isinstance(given, dict) and policy.min_stake and policy.min_stake < SMALLEST_TOKEN:
+            policy._has_stake_unit = str(given["min_stake"]).rstrip()[-1:].isalpha()
+        return policy
 
     @field_validator("delay")
     @classmethod

@@ -8,7 +8,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules
 from hourglass.operations.project.outlines import Outline
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,6 +17,8 @@ class DeployedTerms:
 
     rules: PolicyRules
     lists_starters: bool
+    is_final: bool = False
+    """True if no policy will be deployed from these terms: they are those of this chain's, on a real network."""
 
 
 def complete_policy(config: PolicyConfig, outline: Outline, deployed: DeployedTerms | None) -> PolicyConfig:
@@ -27,6 +29,8 @@ def complete_policy(config: PolicyConfig, outline: Outline, deployed: DeployedTe
     """
     definition = outline.definition
     lists_starters = outline.payloads is None or (deployed is not None and deployed.lists_starters)
+    if deployed is not None and deployed.is_final:
+        lists_starters = deployed.lists_starters
     if "list_starters" in config.model_fields_set:
         lists_starters = config.list_starters
     config = config.model_copy(update={"workflow": definition.name, "list_starters": lists_starters})
@@ -53,6 +57,25 @@ def require_no_relaxation(
             f"The new policy would take its terms from the code, which is laxer than version {latest.version} of "
             f"{definition.name!r}: {'; '.join(terms)}. Undo that change, or state the terms on the policy."
         )
+
+
+def explain_rejection(stated: PolicyConfig, definition: WorkflowDefinition) -> str:
+    """Return why a following policy's stated terms would reject the workflow, with the remedy, or ""."""
+    _, threshold, stake = _quorum_of(definition)
+    if threshold < (stated.min_threshold or 0):
+        flaw = f"has a threshold of {threshold / 100:g}%, below the policy's `threshold`"
+    elif stake < (stated.min_stake or 0):
+        flaw = f"has a `required_stake` of {stake} wei, below the policy's `min_stake`"
+    elif not stated.allow_trigger_sources and any(
+        phase.options.trigger_mode is TriggerMode.SOURCE for phase in definition.phases
+    ):
+        flaw = "has trigger sources, and the policy lacks `allow_trigger_sources: true`"
+    else:
+        return ""
+    return (
+        f"A phase of {definition.name!r} {flaw}, so the policy would reject the workflow. Change the policy, or "
+        "the term in `Workflow(…)`."
+    )
 
 
 def _find_relaxed(config: PolicyConfig, new: WorkflowDefinition, old: WorkflowDefinition) -> Iterator[str]:

@@ -39,6 +39,8 @@ class ResolvedProject:
     deployed: Mapping[str, DeployedTerms] = field(default_factory=dict)
     """The terms of the deployed policies that follow a workflow, by name."""
     uses_ecdsa: Mapping[SetKey, bool] = field(default_factory=dict)
+    adopted: frozenset[str] = frozenset()
+    """The listed policies that `release publish` has deployed. That command compares them with the project."""
 
     @classmethod
     def offline(cls, folder: Path, outlines: Outlines | None = None) -> "ResolvedProject":
@@ -52,9 +54,15 @@ class ResolvedProject:
         """Return the project for the source chain, or for `target`. Raises ConfigError or ChainError."""
         project = replace(cls.offline(folder, outlines), is_local=source.chain_id == LOCAL_CHAIN)
         deployed: dict[str, DeployedTerms] = {}
-        for chain in (source,) if target is None or target is source else (source, target):
-            deployed |= await project._read_policies(chain)
-        return replace(project, deployed=deployed, uses_ecdsa=await project._read_key_types(source))
+        target = target or source
+        for chain in (source,) if target is source else (source, target):
+            deployed |= await project._read_policies(chain, is_final=chain is target and not project.is_local)
+        return replace(
+            project,
+            deployed=deployed,
+            uses_ecdsa=await project._read_key_types(source),
+            adopted=await project._find_adopted(target),
+        )
 
     def policy(self, name: str) -> PolicyConfig:
         """Return a policy with all its terms. Raises ConfigError."""
@@ -90,6 +98,13 @@ class ResolvedProject:
                 order_arguments(implied.parameters, given, implied.value_of)
             )
 
+    def phase_name(self, name: str, spec: ContractSpec) -> str:
+        """Return the name of the phase that a named entry reads, or "" if that does not follow from the project."""
+        with suppress(ConfigError, DefinitionError, ValueError):
+            if isinstance(spec, dict):
+                return self._implied(name, spec).phase_name
+        return ""
+
     def load_outlines(self) -> Outlines:
         """Load the outlines that the file's omissions need. Errors are left to `policy` and `contract`."""
         for name in self.config.policies:
@@ -121,17 +136,26 @@ class ResolvedProject:
                 return self.policy(name).min_stake or 1
         return argument
 
-    async def _read_policies(self, chain: EvmChain) -> dict[str, DeployedTerms]:
+    async def _read_policies(self, chain: EvmChain, *, is_final: bool) -> dict[str, DeployedTerms]:
         names, found = [name for name, each in self.config.policies.items() if each.follows_workflow], {}
         listed = read_addresses(self.folder, chain.chain_id) if names else {}
         for name in names:
             if name in listed and (policy := await policy_at(chain, listed[name])):
                 # An owner may have begun the list later. A policy that was deployed with one lists the zero address.
                 lists_starters = await policy.read_one("listsStarters") and (
-                    self.is_local or await policy.read_one("isStarter", str(ZERO_ADDRESS))
+                    not is_final or await policy.read_one("isStarter", str(ZERO_ADDRESS))
                 )
-                found[name] = DeployedTerms((await policy.state()).rules, bool(lists_starters))
+                found[name] = DeployedTerms((await policy.state()).rules, bool(lists_starters), is_final)
         return found
+
+    async def _find_adopted(self, chain: EvmChain) -> frozenset[str]:
+        names, found = {feed.policy for feed in self.config.feeds.values()}, set()
+        listed = read_addresses(self.folder, chain.chain_id) if names else {}
+        for name in names.intersection(listed):
+            policy = await policy_at(chain, listed[name])
+            if policy and not await policy.began_with_placeholder(self.config.policies[name].workflow):
+                found.add(name)
+        return frozenset(found)
 
     async def _read_key_types(self, source: EvmChain) -> dict[SetKey, bool]:
         found = {}

@@ -8,7 +8,7 @@ contracts:
     token: $Token # an ERC20Votes token
     target: $Protocol
     owner: $owner # can veto proposals
-    least_to_propose: 10 # votes, for one proposal per day; on a real network, use about 1 % of all votes
+    least_to_propose: 10 # votes, in the token's smallest unit; use about a hundredth of all, such as 10000 ether
 
 # Mocks for local networks. For a real network, add the real addresses to addresses.json.
 stand_ins:

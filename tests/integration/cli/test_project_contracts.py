@@ -63,7 +63,9 @@ async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path:
 
             write_addresses(folder, CHAIN_ID, {"Vault": VAULT})
             settings, owner = folder / "hourglass.yaml", anvil.accounts[2].address
-            settings.write_text(settings.read_text().replace("delay: 2d", "min_stake: 1, delay: 2d"))
+            settings.write_text(settings.read_text().replace("delay: 2d", "min_stake: 1 wei, delay: 2d"))
+            code = folder / "workflow.py"
+            code.write_text(code.read_text().replace("operator_set=1,", "operator_set=1, required_stake=1,"))
             with pytest.raises(ConfigError, match="need an owner on this chain"):
                 await deploy_contracts(folder, chain, sender, deployed.deliveries)
 

@@ -902,6 +902,12 @@ async def test_a_policy_that_is_listed_after_the_launch_does_not_cost_the_feed_i
     author.project["feeds"]["Price"]["chains"] = [31_337]
     feeds = feeds_of(await author.publish())
     await author.user.ask("deploy", "contracts")
+    assert not (author.folder / "addresses.json").exists()
+    # An earlier release deployed and listed a second copy.
+    declared = author.project.pop("feeds")
+    author.write()
+    await author.user.ask("deploy", "contracts")
+    author.project["feeds"] = declared
     assert "To keep the feed, delete Policy from addresses.json" in await author.refusal()
     (author.folder / "addresses.json").unlink()
     assert feeds_of(await author.publish()) == feeds

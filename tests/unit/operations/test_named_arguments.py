@@ -1,6 +1,7 @@
 """Named constructor arguments, and the arguments and policy terms that follow from a project's workflows."""
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -9,6 +10,7 @@ import pytest
 
 from hourglass import Context, Workflow
 from hourglass.cli.local.dev import network_plan, required_stake_of
+from hourglass.cli.workflow.review import review_workflow
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.operations.project.contracts import creation_code
@@ -95,6 +97,93 @@ def test_units_and_structs_in_arrays_are_encoded_by_the_abi(tmp_path: Path) -> N
     assert creation_code(tmp_path, "Till", arguments_of(tmp_path, "Till"), {})[1:] == abi.encode(
         ["(uint16,uint32)[]", "uint256", "string", "bytes4"], expected
     )
+
+
+def integer_argument(folder: Path, name: str, text: str) -> int:
+    (folder / "out/Till.sol").mkdir(parents=True)
+    constructor = {"type": "constructor", "inputs": [{"name": name, "type": "uint256"}]}
+    artifact = {"abi": [constructor], "bytecode": {"object": "0x00"}}
+    (folder / "out/Till.sol/Till.json").write_text(json.dumps(artifact))
+    (folder / "hourglass.yaml").write_text(f"contracts:\n  Till:\n    contract: Till\n    {name}: {text}\n")
+    return int.from_bytes(creation_code(folder, "Till", arguments_of(folder, "Till"), {})[1:], "big")
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "value"),
+    [
+        ("maxAge_", "1m", 60),
+        ("pause_", "1h", 3_600),
+        ("pause_", "90", 90),
+        ("feeBps", "1%", 100),
+        ("cut", "bps(1 %)", 100),
+        ("lock", "seconds(10m)", 600),
+        ("leastToPropose_", "10000 ether", 10_000 * ETHER),
+    ],
+)
+def test_a_unit_is_converted_if_the_name_or_the_value_says_what_it_counts(
+    tmp_path: Path, name: str, text: str, value: int
+) -> None:
+    assert integer_argument(tmp_path, name, text) == value
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "remedy"),
+    [
+        ("leastToPropose_", "1 %", "or bps(1 %)"),
+        ("mostAtOnce_", "10%", "or bps(10%)"),
+        ("mostAtOnce_", "1m", "or seconds(1m)"),
+        ("leverage", "5m", "the plain number"),
+        ("votingDelay", "1d", "the plain number"),
+        ("pause_", "10%", "write a duration"),
+        ("pause_", "1 ether", "write a duration"),
+        ("feeBps", "1m", "write a share"),
+        ("cut", "bps(1m)", "write a share"),
+        ("lock", "seconds(10%)", "write a duration"),
+    ],
+)
+def test_a_unit_that_the_argument_may_not_have_is_rejected(
+    tmp_path: Path, name: str, text: str, remedy: str
+) -> None:
+    with pytest.raises(ConfigError) as raised:
+        integer_argument(tmp_path, name, text)
+    assert remedy in raised.value.detail
+
+
+def test_a_named_feed_gets_a_tiny_stake_only_with_a_unit(tmp_path: Path) -> None:
+    write_project(folder := tmp_path / "o", "price-oracle")
+    file, facts = folder / "hourglass.yaml", {"uses_ecdsa": {(None, 1): False}}
+    edit(folder / "markets.py", "operator_set=1,", "operator_set=1, required_stake=100,")
+    assert arguments_of(folder, "MarketFeed", is_local=True, **facts)[1][0] == 100
+    for policy in ("markets.py,", "markets.py, min_stake: 100,"):
+        file.write_text(re.sub("markets.py,.* delay", f"{policy} delay", file.read_text()))
+        with pytest.raises(ConfigError, match="only 100 wei"):
+            arguments_of(folder, "MarketFeed", **facts)
+    edit(file, "min_stake: 100,", "min_stake: 100 wei,")
+    assert arguments_of(folder, "MarketFeed", **facts)[1][0] == 100
+    edit(file, "    bounds:", "    limits: {min_stake: 200}\n    bounds:")
+    with pytest.raises(ConfigError, match="write a stake with its unit"):
+        arguments_of(folder, "MarketFeed", **facts)
+    edit(file, "200}", "200 ether}")
+    assert arguments_of(folder, "MarketFeed", **facts)[1][0] == "200 ether"
+
+
+@pytest.mark.parametrize(
+    ("stake", "policy", "is_warned"),
+    [
+        ("100", "delay: 2d", True),
+        ('"100 ether"', "delay: 2d", False),
+        ("100", "min_stake: 100 wei", False),
+        ("100", "operator_sets: [1]", False),
+    ],
+)
+async def test_validate_warns_about_a_tiny_stake_that_a_policy_would_take(
+    keeper: Path, stake: str, policy: str, is_warned: bool
+) -> None:
+    edit(keeper / "workflow.py", "operator_set=1,", f"operator_set=1, required_stake={stake},")
+    edit(keeper / "hourglass.yaml", "delay: 2d", policy)
+    review = await review_workflow(str(keeper / "workflow.py"), (), None, None)
+    assert review.definition is not None
+    assert ("tiny_stake" in {finding.rule for finding in review.findings}) == is_warned
 
 
 def test_only_a_local_network_guesses_the_phase_of_a_contract_that_gets_no_result(keeper: Path) -> None:

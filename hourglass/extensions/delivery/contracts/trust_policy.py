@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from hourglass.certificate.digests import phase_definition_tuple, phase_options_tuple
+from hourglass.certificate.digests import definition_hash, phase_definition_tuple, phase_options_tuple
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
@@ -103,6 +103,11 @@ class TrustPolicy(DeployedContract):
         ]
         hashes = (digest if any(digest) else None for digest in (current, pending))
         return PolicyState(rules, owner, proposer, is_blocked, next(hashes), next(hashes), admitted_at)
+
+    async def began_with_placeholder(self, workflow: str) -> bool:
+        """Return True if the policy was deployed with only the workflow's name, as by `deploy contracts`."""
+        placeholder = _placeholder(workflow, (await self.state()).rules)
+        return bool(await self.read_one("firstDefinition") == definition_hash(placeholder))
 
     async def required_tolerances(self) -> str | None:
         """Return the tolerances that a proposer must keep, such as "0=exact 2=none", or "" if there are none.

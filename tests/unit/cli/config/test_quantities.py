@@ -35,7 +35,7 @@ AVS = {
     "guardian": ADDRESS,
     "aggregators": [ADDRESS],
     "chain": {"chain_id": 1, "rpc_url": "https://example.org"},
-    "operator_sets": [{"id": 1, "strategies": [ADDRESS], "min_stake": 1}],
+    "operator_sets": [{"id": 1, "strategies": [ADDRESS], "min_stake": "1 wei"}],
     "slashing": {"vetoer": "0x" + "22" * 20},
 }
 PROJECT = {
@@ -152,7 +152,7 @@ def test_a_constructor_argument_reads_amounts_like_the_files() -> None:
 @pytest.mark.parametrize(
     ("name", "written", "value"),
     [
-        ("avs:operator_sets.0.min_stake", "100", 100),
+        ("avs:operator_sets.0.min_stake", "1000000", 1_000_000),
         ("avs:fees.protocol_bps", "50", 50),
         ("avs:slashing.penalty", "6667", 6_667),
         ("avs:fees.phase_fee", "0.1000000000000000000 ether", 10**17),
@@ -279,3 +279,12 @@ def test_a_no_break_space_in_a_comment_or_a_text_is_accepted() -> None:
     text = f'# a\u00a0comment\n{CHAIN}names:\n  "{ADDRESS}": A\u00a0B\n'
     settings = check_settings(parse_raw_settings(text, Path("network.yaml")), NetworkConfig)
     assert list(settings.names.values()) == ["A\u00a0B"]
+
+
+@pytest.mark.parametrize(
+    ("written", "value", "count"), [("100", 100, 1), ("100 wei", 100, 0), ("1 ether", 10**18, 0)]
+)
+def test_a_tiny_bare_stake_in_the_avs_file_gets_a_warning(written: str, value: int, count: int) -> None:
+    warnings: list[str] = []
+    assert Setting("avs:operator_sets.0.min_stake").read(written, warnings) == value
+    assert ["100 wei" in warning for warning in warnings] == [True] * count
