@@ -180,7 +180,8 @@ class _Survey:
                     await self._open(destination.chain, days), destination.deliveries, latest
                 )
         if len(self.facts.unread) == failures:
-            self.facts = replace(self.facts, funds=tuple(funds), searched_since=window.since)
+            since = window.since + _longest_days(latest) * DAY_S
+            self.facts = replace(self.facts, funds=tuple(funds), searched_since=since)
 
     async def _list_destinations(self, window: Window, latest: RegisteredWorkflow) -> list[ChainId]:
         """Return the chains on which the latest version has a consumer."""
@@ -279,11 +280,16 @@ class _Survey:
         return counter.days(now - MIN_DAYS * DAY_S, now)
 
 
-def _days_to_search(latest: RegisteredWorkflow, schedules: Sequence[ScheduleOverview]) -> int:
-    """Return a period that contains the start of every running execution, and each schedule's latest occurrence."""
+def _longest_days(latest: RegisteredWorkflow) -> int:
+    """Return the days for which an execution can run, and so by which its start can precede its effect."""
     longest_s = sum(
         phase.timeout_s * phase.options.effective_max_attempts for phase in latest.definition.phases
     )
+    return min(MAX_DAYS // 2, ceil(longest_s / DAY_S))
+
+
+def _days_to_search(latest: RegisteredWorkflow, schedules: Sequence[ScheduleOverview]) -> int:
+    """Return a period with each schedule's latest occurrence, and the start of each execution with a recent effect."""
     timings = [each.usage.timing for each in schedules if each.is_active and each.usage and each.usage.timing]
     periods = [2 / rate for rate in map(occurrences_per_day, timings) if rate]
-    return min(MAX_DAYS, ceil(max(MIN_DAYS, longest_s / DAY_S, *periods)))
+    return min(MAX_DAYS, ceil(max((MIN_DAYS, *periods))) + _longest_days(latest))
