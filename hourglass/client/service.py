@@ -153,14 +153,8 @@ class ServiceMethods(ABC):
         """
         from hourglass.operations.closing.service import close_workflows
 
-        payer = self._payer
-        if payer.network.chain.schedules is None:
-            raise invalid_config_error(
-                "The client lacks the address of the Schedules contract, so it would leave schedules running: use "
-                "`Client.from_network` with a file that has `chain.schedules`."
-            )
         names = [workflow if isinstance(workflow, str) else workflow.name for workflow in workflows]
-        return await close_workflows(payer, names, dry_run=dry_run)
+        return await close_workflows(self._payer, names, dry_run=dry_run)
 
     async def deploy_policy(
         self,

@@ -9,6 +9,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.client import ScheduleView
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
+from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import (
     describe_schedule,
@@ -44,11 +45,13 @@ def schedule_row(overview: ScheduleOverview) -> dict[str, Any]:
 
 
 def schedule_state(overview: ScheduleOverview) -> str:
-    """Return a schedule's state: "running", "paused", "ended" or "out of money"."""
+    """Return a schedule's state: "running", "paused", "ended", "on hold" or "out of money"."""
     if overview.is_paused:
         return "paused"
     if not is_active(overview):
         return "ended"
+    if is_held(overview.limits):
+        return "on hold"
     is_blocked = foresee_obstacle(overview) or not overview.can_pay
     return "out of money" if is_blocked or overview.funds_wei == 0 else "running"
 

@@ -40,8 +40,9 @@ async def close(
     """
     from hourglass.operations.closing.service import close_workflows
 
+    payer = await context.payer()
     closing = await close_workflows(
-        await context.payer(),
+        payer,
         workflows or (),
         dry_run=dry_run,
         confirm=lambda: require_consent("Close, and apply this plan?", yes),
@@ -49,7 +50,8 @@ async def close(
     if output is Format.json:
         show_record(output, _closing_fields(closing, dry_run))
     else:
-        _print_closing(closing, dry_run)
+        chain_ids = [payer.chain.chain_id, *(other.chain_id for other in payer.network.chains)]
+        _print_closing(closing, dry_run, chain_ids)
     for chain_id, error in closing.failures:
         print_error(f"Chain {chain_id} is not closed, so run the command again after fixing this. {error}")
     if closing.failures:
@@ -88,7 +90,7 @@ def _money_fields(money: "Money") -> dict[str, Any]:
     }
 
 
-def _print_closing(closing: "Closing", dry_run: bool) -> None:
+def _print_closing(closing: "Closing", dry_run: bool, chain_ids: list[int]) -> None:
     from hourglass.operations.closing.outcome import format_total
 
     sections = {"Returned": closing.returned, "Pending": closing.pending, "Stays": closing.kept}
@@ -108,5 +110,6 @@ def _print_closing(closing: "Closing", dry_run: bool) -> None:
         when = f"from {format_timestamp(closing.collect_at)}" if closing.collect_at else "later"
         print_wrapped(f"→ To collect what is pending, run this command again {when}.")
     elif not closing.failures:
-        rest = "Only shared money remains." if closing.kept else "No money remains."
-        print_wrapped(f"Closed: {names}. {rest}")
+        rest = "Only shared money remains" if closing.kept else "No money remains"
+        chains = " or ".join(map(str, chain_ids))
+        print_wrapped(f"Closed: {names}. {rest} on chain {chains}.")

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
+from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -13,6 +14,7 @@ from hourglass.operations.pay.locks import Lock, find_locks
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.history import events_since
 from hourglass.operations.running_executions import recent_versions
+from hourglass.operations.schedules.history import find_end_block
 from hourglass.operations.schedules.owned import OwnedAccount, find_owned_accounts
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
@@ -20,7 +22,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime
 from hourglass.workflow.schedules import DAY_S
 
 IN_USE_DAYS = 30
-"""A workflow cannot be unregistered, so one that never had a schedule counts as a service this long after a start."""
+"""A workflow cannot be unregistered, so one without a schedule counts as a service this long after a start."""
 
 WorkflowKey = tuple[Address, str]
 """A workflow's creator and name."""
@@ -53,6 +55,14 @@ class Scope:
     def own_others(self) -> list[RegisteredWorkflow]:
         """The services that continue, and that the account has created."""
         return [each for name, each in self.registered.items() if (self.payer.address, name) in self.others]
+
+    @property
+    def unused(self) -> list[str]:
+        """The registered workflows that are neither closed nor count as a service."""
+        owner = self.payer.address
+        return [
+            name for name in self.registered if name not in self.names and (owner, name) not in self.others
+        ]
 
     def includes(self, workflow: WorkflowKey) -> bool:
         """Return True if a workflow's money returns. The last service takes what earlier ones have left."""
@@ -95,30 +105,37 @@ async def read_scope(payer: Payer, names: Sequence[str], former: Collection[str]
     for lock in locks:
         if lock.due_at is None and lock.payer in initiators:
             others.setdefault((lock.creator, lock.workflow), f"running execution 0x{lock.execution.hex()}")
-    registered, scheduled = await read_registered(payer), {account.workflow for account in accounts}
+    registered = await read_registered(payer)
     for name, latest in registered.items():
         if name in names or (owner, name) in others:
             continue
         if running := await find_running(payer, owner, name, initiators):
             others[owner, name] = f"running execution 0x{running[0].hex()}"
-        elif name not in former and (owner, name) not in scheduled and await _is_in_use(payer, latest, now):
+        elif name not in former and await _is_in_use(payer, latest, accounts, now):
             others[owner, name] = f"started within {IN_USE_DAYS} days"
     others = {key: evidence for key, evidence in others.items() if key[0] != owner or key[1] not in names}
     closed = *names, *(name for name in former if (owner, name) not in others)
     return Scope(payer, closed, registered, accounts, buyer_accounts, vaults, locks, others, now)
 
 
-async def _is_in_use(payer: Payer, latest: RegisteredWorkflow, now: int) -> bool:
-    """Return True if the payer, or a starter that it trusts, has started the workflow recently."""
+async def _is_in_use(
+    payer: Payer, latest: RegisteredWorkflow, accounts: Sequence[OwnedAccount], now: int
+) -> bool:
+    """Return True if the payer, or a starter that it trusts, has started the workflow recently.
+
+    Starts from before the end of the workflow's last schedule do not count, because ending it stopped that service.
+    """
     chain, since = payer.chain, ChainTime(max(0, now - IN_USE_DAYS * DAY_S))
     ids = [version.workflow_id for version in await recent_versions(chain, latest)]
+    first, key = await find_block_at_time(chain, since), (payer.address, latest.definition.name)
+    ends = [await find_end_block(chain, each.address, first) for each in accounts if each.workflow == key]
     starters = {
         logged.event.initiator
         async for logged in events_since(
             chain, since, "WorkflowExecutionStarted", (None, ids), payer.progress
         )
-        if isinstance(logged.event, WorkflowExecutionStarted)
-    }
+        if isinstance(logged.event, WorkflowExecutionStarted) and logged.block >= max(ends, default=0)
+    }.difference(each.address for each in accounts)
     if payer.address in starters:
         return True
     if (deliveries := await open_deliveries(chain, payer.network.chain)) is not None:

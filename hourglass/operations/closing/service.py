@@ -11,8 +11,8 @@ from hourglass.operations.closing.fees import FeePlanner
 from hourglass.operations.closing.gas import Consumers, plan_gas
 from hourglass.operations.closing.insurance import plan_insurance
 from hourglass.operations.closing.outcome import ClosePlan, Closing, Money
-from hourglass.operations.closing.scope import Scope, read_scope
-from hourglass.operations.consumer_lookup import find_unlisted_destinations
+from hourglass.operations.closing.reach import find_unsearched_chains, require_contracts
+from hourglass.operations.closing.scope import IN_USE_DAYS, Scope, read_scope
 from hourglass.operations.feeds.site import open_site
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import require_project
@@ -42,9 +42,10 @@ async def close_workflows(
     plan with steps has been reported, and declines by raising an exception.
 
     Raises:
-        ConfigError: A name is unknown, or there is no project.
+        ConfigError: A name is unknown, there is no project, or the network lacks a contract that leads to money.
         ChainError: The source chain cannot be read. Other errors are in the outcome's `failures`.
     """
+    require_contracts(payer.network)
     former: list[str] = []
     if is_project := not names:
         names = [workflow.name for workflow in load_workflows(folder or payer.project or require_project())]
@@ -60,6 +61,8 @@ async def close_workflows(
         first = plan = await run.make_plan(scope)
         for line in plan.lines():
             payer.progress.note(line)
+        if plan.steps and scope.unused:
+            payer.progress.note(_describe_unused(scope))
         if plan.steps and not dry_run:
             _warn_before_consent(scope, plan)
             if confirm is not None:
@@ -82,6 +85,7 @@ class _Run:
     abandoned: dict[int, HourglassError] = field(default_factory=dict)
     """The chains that get no further transaction in this run, each with its error."""
     _destinations: dict[int, Payer] = field(default_factory=dict)
+    _unsearched: list[tuple[int, HourglassError]] | None = None
 
     async def read_scope(self) -> Scope:
         await self._finish_previous_run(self.payer)
@@ -106,7 +110,9 @@ class _Run:
                         await plan_gas(plan, await self._connect(other.chain_id), consumers)
                     except (ChainError, ConfigError) as error:
                         self.abandoned[other.chain_id] = error
-            plan.failures += await _find_unlisted_chains(scope)
+            if self._unsearched is None:
+                self._unsearched = await find_unsearched_chains(scope)
+            plan.failures += self._unsearched
         plan.steps = [step for step in plan.steps if step.chain_id not in self.abandoned]
         return plan
 
@@ -183,13 +189,10 @@ def _warn_before_consent(scope: Scope, plan: ClosePlan) -> None:
         note(f"On chain {money.chain_id}, {money.description} stays: {amount}. {money.reason}")
 
 
-async def _find_unlisted_chains(scope: Scope) -> list[tuple[int, HourglassError]]:
-    """Return an error for each chain that has a consumer, and that the network file lacks."""
-    chain_ids = {
-        chain_id
-        for name in scope.names
-        if name in scope.registered
-        for chain_id in await find_unlisted_destinations(scope.payer, scope.registered[name].workflow_id)
-    }
-    text = "It has a consumer, but the network file lacks it. Add it to `chains`, so that its gas deposit returns."
-    return [(chain_id, invalid_config_error(text)) for chain_id in sorted(chain_ids)]
+def _describe_unused(scope: Scope) -> str:
+    names = ", ".join(map(quoted, scope.unused))
+    return (
+        f"! No shared money is kept for these workflows, which count as unused: {names}. "
+        f"They have no schedule or running execution, and no start within {IN_USE_DAYS} days that followed their last "
+        "schedule."
+    )

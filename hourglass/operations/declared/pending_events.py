@@ -1,6 +1,7 @@
 """Starts the events that precede a schedule's successor, and that no aggregator has started."""
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
@@ -10,9 +11,6 @@ from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurre
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.workflow.identifiers import BlockNumber
 from hourglass.workflow.starting_event import (
-    EXTENDED_TOPIC_COUNT,
-    LOGGED_TOPIC_COUNT,
-    is_phase_result_log,
     max_start_delay_s,
 )
 
@@ -21,13 +19,13 @@ MAX_STARTS = 32
 
 
 async def start_pending_events(account: ScheduleAccount, old: EventSchedule, new: EventSchedule) -> None:
-    """Start the old schedule's events from before the block in which the new one was created. Raises ChainError."""
-    started, left, cause = 0, 0, f"Only {MAX_STARTS} are started."
-    # The new code could misread an event with other arguments, or the result of another phase.
-    is_readable = old.workflow != new.workflow or _shape(old) == _shape(new)
+    """Start the old schedule's events that match the new one, and precede its block. Raises ChainError."""
+    started, left, excluded, cause = 0, 0, 0, f"Only {MAX_STARTS} are started."
+    # The old schedule starts the new code, which must get only what its own trigger lets through.
+    matching = {_identity(each) async for each in _scan(account, replace(new, since=old.since), new.since)}
     async for occurrence in _find_pending(account, old, new.since):
-        if not is_readable:
-            left, cause = left + 1, "The new code expects another kind of event."
+        if _identity(occurrence) not in matching:
+            excluded += 1
         elif started == MAX_STARTS:
             left += 1
         else:
@@ -37,26 +35,36 @@ async def start_pending_events(account: ScheduleAccount, old: EventSchedule, new
             except RevertedError as error:
                 if not await _has_started(account, occurrence):
                     left, cause = left + 1, error.detail
-    if left:
-        account.progress.note(
-            f"! {left:,} of the events before block {new.since} got no execution of {old.workflow}. {cause}"
-        )
+    for count, reason in ((excluded, "They do not match the new trigger."), (left, cause)):
+        if count:
+            account.progress.note(
+                f"! {count:,} of the events before block {new.since} got no execution of {old.workflow}. {reason}"
+            )
+
+
+async def _scan(
+    account: ScheduleAccount, schedule: EventSchedule, before: BlockNumber
+) -> AsyncIterator[Occurrence]:
+    """Yield the events that an aggregator would find."""
+    since = None
+    while since is None or since < before:
+        scan = await account.schedules.scan_events((schedule,), since)
+        for occurrence in scan.occurrences:
+            if occurrence.at < before:
+                yield occurrence
+        since = BlockNumber(scan.through + 1)
 
 
 async def _find_pending(
     account: ScheduleAccount, schedule: EventSchedule, before: BlockNumber
 ) -> AsyncIterator[Occurrence]:
     """Yield the events that an aggregator would still start, and that operators would accept."""
-    chain, since = account.chain, None
-    oldest = (await chain.head()).timestamp - max_start_delay_s(schedule.topics)
-    while since is None or since < before:
-        scan = await account.schedules.scan_events((schedule,), since)
-        for occurrence in scan.occurrences:
-            if occurrence.at < before and not await _has_started(account, occurrence):
-                block = await chain.block(BlockNumber(occurrence.at))
-                if block is not None and block.timestamp > oldest:
-                    yield occurrence
-        since = BlockNumber(scan.through + 1)
+    oldest = (await account.chain.head()).timestamp - max_start_delay_s(schedule.topics)
+    async for occurrence in _scan(account, schedule, before):
+        if not await _has_started(account, occurrence):
+            block = await account.chain.block(BlockNumber(occurrence.at))
+            if block is not None and block.timestamp > oldest:
+                yield occurrence
 
 
 async def _has_started(account: ScheduleAccount, occurrence: Occurrence) -> bool:
@@ -67,6 +75,6 @@ async def _has_started(account: ScheduleAccount, occurrence: Occurrence) -> bool
     return any(starter)
 
 
-def _shape(schedule: EventSchedule) -> tuple[bytes | None, ...]:
-    topics = schedule.topics
-    return topics[LOGGED_TOPIC_COUNT:EXTENDED_TOPIC_COUNT] if is_phase_result_log(topics) else topics[:1]
+def _identity(occurrence: Occurrence) -> tuple[bytes, int]:
+    assert occurrence.event is not None
+    return occurrence.event.transaction_hash, occurrence.event.index

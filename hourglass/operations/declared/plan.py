@@ -6,12 +6,19 @@ from dataclasses import dataclass, field
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import format_gwei
 from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
+from hourglass.operations.declared.inheritance import Inheritance
 from hourglass.operations.review.funding_review import FundingReview
-from hourglass.operations.schedules.creating import CreatedSchedule
+from hourglass.operations.schedules.creating import CreatedSchedule, WorkflowStartRules
 from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules import Schedule
+
+RuleKey = tuple[str, WorkflowStartRules]
+"""A workflow's name, and one of its triggers."""
+DailyLimits = dict[tuple[RuleKey, SpendingLimits], int]
+"""The daily limit that was fitted to each trigger from its funding's limits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +75,12 @@ class Plan:
     """The timed schedules that the steps create, by workflow."""
     dropped: set[ExecutionId] = field(default_factory=set)
     """The streams that the steps cancel, which therefore need no handover."""
+    inheritances: dict[RuleKey, Inheritance] = field(default_factory=dict)
+    """What each edited trigger keeps from its old schedule."""
+    holds: dict[RuleKey, Step] = field(default_factory=dict)
+    """The steps that directly precede the creation of a successor, until that creation is planned."""
+    daily_limits: DailyLimits = field(default_factory=dict)
+    """A default follows the gas price, so a later plan of the same run keeps the limits that were reviewed."""
 
     def deposits(self) -> dict[int, int]:
         """Return the wei that the steps pay, for each chain on which they pay any."""

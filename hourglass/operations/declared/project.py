@@ -23,7 +23,7 @@ from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
 from hourglass.operations.declared.needs import find_deliveries, read_needs
-from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.plan import DailyLimits, Plan, Step
 from hourglass.operations.declared.replacing import ReplacementPlanner
 from hourglass.operations.declared.requested import RequestedDeposits, plan_requested_schedules
 from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
@@ -52,6 +52,7 @@ from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.release import release_of
 
 Confirm = Callable[[bool], None]
 """Called after a plan with steps has been reported, and before anything is sent. It raises an exception to decline.
@@ -84,6 +85,9 @@ class Declarations:
     """The workflows that the project no longer lists."""
     _confirmed: set[tuple[int, str]] = field(default_factory=set)
     _noted: set[str] = field(default_factory=set)
+    _daily_limits: DailyLimits = field(default_factory=dict)
+    _changed: set[str] = field(default_factory=set)
+    """The workflows that ran another release when this run began."""
     _lacked_funds: bool = False
     _has_shown_forecast: bool = False
     _has_sections: bool = False
@@ -147,7 +151,7 @@ class Declarations:
     @asynccontextmanager
     async def _open_plan(self) -> AsyncIterator[tuple[Plan, list[DeclaredFeed], dict[int, Site]]]:
         """Yield the plan with the connections that its steps use."""
-        payer, project, plan = self.payer, load_project(self.folder), Plan()
+        payer, project, plan = self.payer, load_project(self.folder), Plan(daily_limits=self._daily_limits)
         self._check_names(project)
         feeds = [
             feed
@@ -232,6 +236,8 @@ class Declarations:
         """Return the version that a definition has, or that its registration will create."""
         chain, creator, digest = self.payer.chain, self.payer.address, definition_hash(definition)
         latest = await chain.latest_workflow(creator, definition.name)
+        if latest is not None and release_of(latest.definition) != release_of(definition):
+            self._changed.add(definition.name)
         number = 1 if latest is None else latest.version + (latest.definition_hash != digest)
         identifier = workflow_id(chain.chain_id, chain.state_machine, creator, definition.name, number)
         (avs,) = await chain.view(chain.machine, chain.state_machine, "avs")
@@ -265,7 +271,7 @@ class Declarations:
         versions: Sequence[RegisteredWorkflow],
         sites: Mapping[int, Site],
     ) -> None:
-        """Plan the funding and the new schedules, between the holds on the old schedules and their end."""
+        """Plan the funding and the new schedules, and then the end of the old schedules."""
         if self.payer.network.chain.schedules is None and self.requested is None:
             await self._plan_funding(plan, project, feeds, versions, sites)
             return
@@ -274,7 +280,12 @@ class Declarations:
         by_name = {version.definition.name: version for version in versions}
         is_funded = project.funding.schedules is not None or project.funding.deposit is not None
         changes = await read_trigger_changes(
-            account, starts, self.removed, reuses_idle=self.requested is None
+            account,
+            starts,
+            self.removed,
+            changed=self._changed,
+            reuses_idle=self.requested is None,
+            follows_ended=is_funded,
         )
         replacements = ReplacementPlanner(
             plan, account, changes, by_name, is_funded or self.requested is not None, starts_streams=is_funded

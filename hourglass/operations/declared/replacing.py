@@ -12,9 +12,12 @@ from functools import partial
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.schedule_marks import ScheduleMark
-from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI, is_held
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.closing.stopping import plan_schedule_end
+from hourglass.operations.declared.creation import Creation
+from hourglass.operations.declared.inheritance import Inheritance, inherit
 from hourglass.operations.declared.pending_events import MAX_STARTS, start_pending_events
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.declared.triggers import (
@@ -34,7 +37,6 @@ from hourglass.operations.schedules.creating import (
     parse_sponsored_limits,
 )
 from hourglass.operations.schedules.funding import find_fee_token, find_funding_warnings
-from hourglass.operations.schedules.holds import HELD_GAS_PRICE_WEI, is_held
 from hourglass.operations.schedules.sponsoring import find_sponsoring_vault, sponsor
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
@@ -61,13 +63,16 @@ class ReplacementPlanner:
         return self.account.chain.chain_id
 
     async def add_first_steps(self) -> None:
-        """Choose the schedules to end, and put those with a successor on hold. Raises ConfigError or ChainError."""
+        """Choose the schedules to end, their holds and what they pass on. Raises ConfigError or ChainError."""
         plan, changes = self.plan, self.changes
         self._ending = [old for old in changes.ending if not await self._is_needed_by_policy(old)]
         plan.ending.update(old.overview.schedule for old in self._ending)
         plan.ending.update(overview.schedule for overview in changes.orphaned)
         successors = [old.successor for old in changes.ending]
         for rule in changes.rules:
+            if (inheritance := self._find_inheritance(rule)) is not None:
+                unfinished = rule.existing if rule.history.is_unfinished else None
+                plan.inheritances[rule.key] = replace(inheritance, unfinished=unfinished)
             if rule.existing is not None:
                 self._note_other_runs(rule, rule.existing)
             elif not self.creates_all and rule not in successors:
@@ -75,18 +80,44 @@ class ReplacementPlanner:
                     f"→ {rule.workflow} declares schedules. To create them, publish with --deposit ETHER, or "
                     "declare `funding.deposit`."
                 )
-            elif rule.timing is not None:
+            elif rule.timing is not None and not self._stays_paused(rule):
                 plan.new_timings.setdefault(rule.workflow, []).append(rule.timing)
-        plan.notes += [_describe_kept(old) for old in changes.kept if old.overview.is_active]
+        plan.notes += [
+            _describe_kept(old) for old in changes.kept if old.overview.is_active or old.is_surplus
+        ]
         for old in self._ending:
             if (successor := old.successor) is None or successor.existing is not None:
                 continue
             # A successor that is refused later would leave the old schedule on hold.
             await self._inherit(old, successor).check(successor.starts)
             address = old.overview.schedule
-            if old.overview.is_active and not is_held(old.overview.limits) and not is_for_safe():
+            # The hold also lets a later run find the successor, so a paused schedule gets one too.
+            if not is_held(old.overview.limits) and not is_for_safe():
                 text = f"Put the schedule {address} of {old.overview.workflow} on hold until its successor exists."
-                plan.steps.append(Step(self._chain_id, text, partial(self._hold, address)))
+                plan.holds[successor.key] = Step(self._chain_id, text, partial(self._hold, address))
+
+    def _find_inheritance(self, rule: Rule) -> Inheritance | None:
+        changes = self.changes
+        if old := next((each for each in changes.ending if each.successor is rule), None):
+            return inherit(old.overview, old.history, rule.timing)
+        if rule.existing is not None and not rule.history.is_unfinished:
+            return None
+        # An unmarked schedule is not claimed, but an edit must not resume the service that it has paused.
+        others = [
+            each for each in (*changes.kept, *changes.ending) if each.overview.workflow == rule.workflow
+        ]
+        overviews = [each.overview for each in others]
+        overviews += [
+            each.existing for each in changes.rules if each.workflow == rule.workflow and each.existing
+        ]
+        paused = [each.overview for each in others if each.mark is None and each.overview.is_paused]
+        if paused and not any(each.is_active for each in overviews):
+            return Inheritance(paused[-1].schedule, "is paused")
+        return None
+
+    def _stays_paused(self, rule: Rule) -> bool:
+        inheritance = self.plan.inheritances.get(rule.key)
+        return inheritance is not None and bool(inheritance.stop)
 
     async def add_last_steps(self) -> None:
         """Add the steps that follow the creation and sponsorship of the new schedules. Raises ChainError."""
@@ -97,14 +128,22 @@ class ReplacementPlanner:
         for old in self._ending:
             if old.successor is not None:
                 await self._plan_transition(old, old.successor)
-            if old.overview.workflow in self.versions:  # The others end with their workflows.
+            if old.overview.workflow in self.versions:
                 await self._plan_stream_end(old)
-                plan.steps.append(plan_schedule_end(self.account, old.overview))
+            elif not old.has_ended:
+                continue  # It ends with its workflow.
+            step = plan_schedule_end(self.account, old.overview)
+            reason = " Another schedule has the same terms." if old.is_surplus else ""
+            plan.steps.append(replace(step, description=step.description + reason))
         for rule in self.changes.rules:
-            if rule.existing is not None and is_held(rule.existing.limits):
+            is_planned = self.creates_all or any(old.successor is rule for old in self.changes.ending)
+            is_finished_above = rule.history.is_unfinished and rule.key in plan.inheritances and is_planned
+            if rule.existing is not None and is_held(rule.existing.limits) and not is_finished_above:
                 address = rule.existing.schedule
                 text = f"End the hold on the schedule {address}, which {rule.workflow} declares again."
-                plan.steps.append(Step(self._chain_id, text, partial(self._release, address)))
+                plan.steps.append(
+                    Step(self._chain_id, text, partial(self._release, address, rule.history.chosen))
+                )
 
     def _note_other_runs(self, rule: Rule, existing: ScheduleOverview) -> None:
         """The chain has only the runs that remain, so a higher `runs` cannot be told from runs that were used."""
@@ -146,10 +185,11 @@ class ReplacementPlanner:
     async def _hold(self, schedule: Address) -> None:
         await self._set_gas_price(schedule, HELD_GAS_PRICE_WEI)
 
-    async def _release(self, schedule: Address) -> None:
+    async def _release(self, schedule: Address, chosen: SpendingLimits | None) -> None:
         # An earlier step may have set a declared limit.
         if is_held(await self.account.schedules.limits(schedule)):
-            await self._set_gas_price(schedule, self._default_gas_price_wei)
+            wei = self._default_gas_price_wei if chosen is None else chosen.max_gas_price_wei
+            await self._set_gas_price(schedule, wei)
 
     async def _set_gas_price(self, schedule: Address, wei: int) -> None:
         limits = replace(await self.account.schedules.limits(schedule), max_gas_price_wei=wei)
@@ -165,7 +205,8 @@ class ReplacementPlanner:
         assert overview.limits is not None
         limits = replace(overview.limits, runs=UNLIMITED_RUNS)
         if is_held(overview.limits):
-            limits = replace(limits, max_gas_price_wei=self._default_gas_price_wei)
+            wei = (old.history.chosen or parse_sponsored_limits(account.network)).max_gas_price_wei
+            limits = replace(limits, max_gas_price_wei=wei)
         if overview.sponsor is not None and (old.timing is None) != (rule.timing is None):
             limits = replace(limits, per_day_wei=parse_sponsored_limits(account.network).per_day_wei)
         deposit_wei = overview.balance_wei if overview.sponsor is None else 0
@@ -175,23 +216,32 @@ class ReplacementPlanner:
         account, address, creator = self.account, old.overview.schedule, self._inherit(old, rule)
         vault = await find_sponsoring_vault(account.chain, account.address, address)
 
+        version, wei = self.versions[rule.workflow], creator.deposit_wei
+        creation = await Creation.prepare(self.plan, creator, version, rule.starts)
+
         async def create() -> None:
-            (created,) = (await creator.create(rule.starts)).schedules
+            if rule.existing is None or creation.unfinished is not None:
+                created = await creation.apply()
+            else:
+                (created,) = (await creator.create(rule.starts)).schedules
             self.plan.schedules.append(created)
             if vault is not None:
                 await sponsor(account, vault, [created.address])
 
+        if creation.unfinished is not None:
+            self.plan.steps.append(Step(self._chain_id, creation.describe_finish(), create))
+            return
         if rule.existing is not None:
             self.plan.repairs.append(create)
             return
-        version, wei = self.versions[rule.workflow], creator.deposit_wei
-        limits = await creator.fit_limits(version, rule.timing)
+        limits, runs = creation.limits, creation.describe_runs()
         funds = "which the balance pays for" if vault is not None else f"with {ETHER.format_amount(wei)}"
         text = (
             f"Create a schedule of {rule.workflow} {funds}, like {address}. It may pay "
-            f"{describe_limits(limits.per_day_wei, limits.max_gas_price_wei)}. Immutable: {rule.label}."
+            f"{describe_limits(limits.per_day_wei, limits.max_gas_price_wei)}{runs}. Immutable: {rule.label}."
+            f"{creation.describe_pause()}"
         )
-        self.plan.steps.append(Step(self._chain_id, text, create, wei))
+        self.plan.steps.append(Step(self._chain_id, text, create, wei, estimate=runs))
         if vault is not None:
             return
         warnings = await find_funding_warnings(
@@ -213,7 +263,7 @@ class ReplacementPlanner:
         account, overview = self.account, old.overview
 
         async def start_events() -> None:
-            successor = await self._find_successor(rule)
+            successor = await account.schedules.get_overview((await self._find_successor(rule)).schedule)
             assert overview.awaits is not None
             assert successor.awaits is not None
             await start_pending_events(account, overview.awaits, successor.awaits)
@@ -229,8 +279,8 @@ class ReplacementPlanner:
                 )
             else:
                 text = (
-                    f"Start up to {MAX_STARTS} events of the schedule {overview.schedule} that precede its successor "
-                    "and have no execution."
+                    f"Start up to {MAX_STARTS} events of the schedule {overview.schedule} that precede its successor, "
+                    "match the new trigger and have no execution."
                 )
                 self.plan.steps.append(Step(self._chain_id, text, start_events))
         elif rule.timing is not None and not self.starts_streams and await self._loses_stream(old, rule):
@@ -241,7 +291,7 @@ class ReplacementPlanner:
     async def _loses_stream(self, old: OldSchedule, rule: Rule) -> bool:
         """Return True if the old schedule's stream is cancelled, and no other would run until the next occurrence."""
         account, timing = self.account, rule.timing
-        if old.timing is None or timing is None or timing.first_at:
+        if old.timing is None or timing is None or timing.first_at or self._stays_paused(rule):
             return False
         if (old.overview.workflow, old.timing.payload) == (rule.workflow, timing.payload):
             return False
@@ -285,10 +335,16 @@ class ReplacementPlanner:
 def _describe_kept(old: OldSchedule) -> str:
     overview = old.overview
     subject = f"Schedule {overview.schedule} of {overview.workflow} ({overview.starts})"
+    remedy = f"To end it, run `hourglass schedule delete {overview.schedule}`."
+    if old.is_surplus:
+        return (
+            f"! {subject} has the same terms as another schedule. While both run, one event or occurrence acts "
+            f"twice. {remedy}"
+        )
     if old.mark is ScheduleMark.MANUAL:
         return f"{subject} was made by hand, and keeps running."
     return (
-        f"! {subject} is not declared in this release, and keeps starting its code, in addition to the declared "
-        "schedules. The chain does not show whether it was made by hand. To end it, run `hourglass schedule delete "
-        f"{overview.schedule}`."
+        f"! {subject} is not declared in this release, and keeps starting its code. Together with a declared "
+        "schedule, it can make one event or occurrence act twice. The chain does not show whether it was made by "
+        f"hand. {remedy}"
     )

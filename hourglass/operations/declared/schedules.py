@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault, Price
@@ -13,6 +14,7 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.operations.declared.balance import BalancePlanner
+from hourglass.operations.declared.creation import Creation
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.declared.triggers import describe_payload, single_rules
 from hourglass.operations.fees import check_fee_limit
@@ -172,14 +174,14 @@ class SchedulePlanner:
             vault=None if balance is None else balance.vault,
         )
         owned, payloads = await creator.reusable_schedules(), set[bytes]()
-        undeclared = [each for each in owned if each.schedule not in self.plan.ending]
+        undeclared = owned = tuple(each for each in owned if each.schedule not in self.plan.ending)
         for label, rule in single_rules(starts):
             found = [overview for overview in owned if not await creator.count_missing(rule, [overview])]
             # Of several schedules with one payload, only the first starts the stream.
             timed = next((each for each in rule.times if each.payload not in payloads), None)
             payloads.update(each.payload for each in rule.times)
             await self._plan_schedule(creator, label, rule, found[0] if found else None, timed)
-            undeclared = [each for each in undeclared if each not in found[:1]]
+            undeclared = tuple(each for each in undeclared if each not in found[:1])
         # A schedule that was made by hand runs until it is deleted.
         for overview in undeclared:
             if balance is not None and (
@@ -199,9 +201,12 @@ class SchedulePlanner:
         plan, chain_id, name = self.plan, self.account.chain.chain_id, creator.workflow
         address = None if existing is None else existing.schedule
 
+        creation = await Creation.prepare(plan, creator, self.version, rule)
+        creation = replace(creation, limits=_with_budget(creation.limits, self.budget))
+
         async def create() -> None:
             nonlocal address
-            (created,) = (await creator.create(rule)).schedules
+            created = await creation.apply()
             address = created.address
             if created.is_new:
                 plan.schedules.append(created)
@@ -216,27 +221,34 @@ class SchedulePlanner:
                     return
             await self._start(address, timed.payload)
 
+        if existing is not None and creation.unfinished is not None:
+            plan.steps.append(Step(chain_id, creation.describe_finish(), create))
+            existing = replace(
+                existing, is_paused=existing.is_paused or creation.is_paused, limits=creation.limits
+            )
+        keeps_limit = creation.inheritance is not None and creation.inheritance.per_day_wei is not None
         if existing is None:
-            limits, allowance = await self._describe_new_limits(creator, rule)
+            estimate = await self._describe_allowance(creation) + creation.describe_runs()
             text = (
                 f"Create a schedule of {name}{_describe_deposit(creator.deposit_wei, self.balance)}, once. It may pay "
-                f"{limits}{allowance}. Immutable: {label}."
+                f"{_describe(creation.limits)}{estimate}. Immutable: {label}.{creation.describe_pause()}"
             )
-            plan.steps.append(Step(chain_id, text, create, creator.deposit_wei, estimate=allowance))
+            plan.steps.append(Step(chain_id, text, create, creator.deposit_wei, estimate=estimate))
             if self.balance is not None:
                 self.balance.add_new(f"the new schedule of {name}", lambda: address)
                 if not rule.times:
-                    self.balance.event_limits.append(
-                        (await creator.fit_limits(self.version, None)).per_day_wei
-                    )
-        elif await self._review(existing):
-            plan.steps.append(Step(chain_id, f"Trust the schedule {address} to start {name}.", create))
+                    self.balance.event_limits.append(creation.limits.per_day_wei)
+            if creation.is_paused:
+                timed = None
+        elif await self._review(existing, keeps_limit) and creation.unfinished is None:
+            text = f"Trust the schedule {address} to start {name}."
+            plan.steps.append(Step(chain_id, text, partial(creator.create, rule)))
         if self.balance is not None:
             if timed is not None and await self._needs_first_start(timed, existing):
                 text = f"Start the stream of {name} with {describe_payload(timed.payload)}, once. The balance pays."
                 self.balance.later.append(Step(chain_id, text, start))
             return
-        await self._note_low_limits(creator, rule, existing)
+        await self._note_low_limits(creation, existing)
         lacks_tokens = await self._note_missing_tokens(existing)
         if timed is None or not await self._needs_first_start(timed, existing):
             return
@@ -252,29 +264,22 @@ class SchedulePlanner:
             text = f"Start the stream of {name} with {payload}, once. Its schedule pays the fee."
             plan.steps.append(Step(chain_id, text, start))
 
-    async def _describe_new_limits(
-        self, creator: ScheduleCreator, rule: WorkflowStartRules
-    ) -> tuple[str, str]:
-        """Return the limits, and the starts that they allow at the current gas price."""
-        timed = next(iter(rule.times), None)
-        limits = await creator.fit_limits(self.version, timed)
+    async def _describe_allowance(self, creation: Creation) -> str:
+        """Return the starts that a new schedule's limits allow at the current gas price."""
         if self.balance is not None:
-            return _describe(limits), ""
-        start_wei, _ = await estimate_start(self.account.chain, self.version, creator.creator, timed, limits)
-        allowance = f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
-        return _describe(limits), allowance
+            return ""
+        account, limits, timed = self.account, creation.limits, next(iter(creation.starts.times), None)
+        start_wei, _ = await estimate_start(account.chain, self.version, account.address, timed, limits)
+        return f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
 
-    async def _note_low_limits(
-        self, creator: ScheduleCreator, rule: WorkflowStartRules, existing: ScheduleOverview | None
-    ) -> None:
+    async def _note_low_limits(self, creation: Creation, existing: ScheduleOverview | None) -> None:
         """Warn if a schedule could not pay for this release's starts.
 
         The starts that `publish` sends ignore the limits, so the next occurrence would be the first to fail.
         """
-        timed = next(iter(rule.times), None)
+        creator, timed = creation.creator, next(iter(creation.starts.times), None)
         if existing is None:
-            initiator, balance_wei = creator.creator, creator.deposit_wei
-            limits = await creator.fit_limits(self.version, timed)
+            initiator, balance_wei, limits = creator.creator, creator.deposit_wei, creation.limits
         elif is_active(existing) and existing.limits is not None:
             initiator, balance_wei = existing.schedule, await self._spendable_wei(existing)
             limits = _with_budget(existing.limits, self.budget)
@@ -319,8 +324,11 @@ class SchedulePlanner:
             self.plan.notes.append(note)
         return bool(note)
 
-    async def _review(self, overview: ScheduleOverview) -> bool:
-        """Plan an existing schedule's limits. Return True if it runs, but the creator does not trust it yet."""
+    async def _review(self, overview: ScheduleOverview, keeps_limit: bool) -> bool:
+        """Plan an existing schedule's limits. Return True if it runs, but the creator does not trust it yet.
+
+        With `keeps_limit`, its daily limit was inherited, and no default replaces it.
+        """
         plan, account, address = self.plan, self.account, overview.schedule
         plan.schedules.append(
             CreatedSchedule(await account.schedules.refine_forecast(overview), is_new=False)
@@ -338,7 +346,9 @@ class SchedulePlanner:
             plan.note_shortfall(f"Schedule {address}", overview.balance_wei, self.budget.deposit, command)
         becomes_sponsored = self.balance is not None and await _add_to_balance(self.balance, overview)
         if overview.limits is not None and overview.limits.runs:
-            default_wei = await self._find_new_default(overview, overview.limits, becomes_sponsored)
+            default_wei = None
+            if not keeps_limit:
+                default_wei = await self._find_new_default(overview, overview.limits, becomes_sponsored)
             limits = _plan_limits(
                 plan, account, "the schedule", address, overview.limits, self.budget, default_wei
             )

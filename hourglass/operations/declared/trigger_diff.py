@@ -1,7 +1,8 @@
 """Decides which of a creator's schedules a project replaces, ends or leaves alone. Does no I/O.
 
 A schedule belongs to no release, so its mark is the evidence that a project once declared it. A schedule from before
-marks existed is claimed only by a new trigger that resembles it.
+marks existed has other evidence only if it is for events or results, which no command's options can describe. Such a
+schedule is claimed by a similar new trigger in a changed release.
 """
 
 from collections.abc import Hashable, Sequence
@@ -49,19 +50,32 @@ class Declared:
     trigger: Trigger
     schedule: Address | None
     """The schedule that has its terms, if any."""
+    created_at: int = 0
+    """The block in which that schedule was created."""
+    is_unfinished: bool = False
+    """True if that schedule is a successor whose setup was interrupted."""
+    has_new_release: bool = False
+    """True if the workflow has so far run other code."""
 
 
 @dataclass(frozen=True, slots=True)
 class Undeclared:
-    """A schedule that has not ended, and whose terms the project does not declare."""
+    """A schedule whose terms the project does not declare."""
 
     trigger: Trigger
     schedule: Address
     mark: ScheduleMark | None
-    is_held: bool = False
-    """True if an interrupted run has begun to replace the schedule."""
+    held_at: int | None = None
+    """The block in which an interrupted run began to replace the schedule, if one did."""
     is_orphaned: bool = False
     """True if the schedule's workflow was removed from the project."""
+    has_ended: bool = False
+    """True if the schedule was deleted or has used its runs."""
+
+    @property
+    def is_held(self) -> bool:
+        """True if an interrupted run has begun to replace the schedule."""
+        return self.held_at is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,17 +89,25 @@ class Difference:
 
 
 def compare(declared: Sequence[Declared], undeclared: Sequence[Undeclared]) -> Difference:
-    """Pair the most similar schedules and triggers first. `declared` lists the newest schedules last."""
+    """Pair the most similar schedules and triggers first, and equally similar ones in their order.
+
+    A run that resumes an interrupted one therefore finds the same pairs.
+    """
     pairs = [
         (
-            # A trigger whose schedule exists is a successor only if a run was interrupted after creating it.
-            (new.schedule is None, old.is_held, old.trigger.resemblance(new.trigger), index),
+            (
+                not old.has_ended,
+                old.trigger.resemblance(new.trigger),
+                old.is_held,
+                new.schedule is not None,
+                -index,
+            ),
             old.schedule,
             index,
         )
         for old in undeclared
         for index, new in enumerate(declared)
-        if (new.schedule is None or old.is_held) and _may_succeed(new.trigger, old)
+        if _lacks_predecessor(new, old) and _may_succeed(new, old)
     ]
     replaced: dict[Address, int] = {}
     for _, schedule, index in sorted(pairs, key=lambda pair: pair[0], reverse=True):
@@ -103,9 +125,19 @@ def _is_claimed(old: Undeclared) -> bool:
     return old.mark is ScheduleMark.DECLARED or (old.mark is None and old.is_held)
 
 
-def _may_succeed(new: Trigger, old: Undeclared) -> bool:
+def _lacks_predecessor(new: Declared, old: Undeclared) -> bool:
+    """Return True unless the trigger has a schedule that no interrupted run created as this successor."""
+    follows_hold = old.held_at is not None and new.created_at >= old.held_at
+    return new.schedule is None or new.is_unfinished or follows_hold
+
+
+def _may_succeed(new: Declared, old: Undeclared) -> bool:
+    trigger = new.trigger
     if old.mark is ScheduleMark.MANUAL:
         return False
     if old.is_orphaned:  # The workflow was renamed.
-        return (new.kind, new.traits) == (old.trigger.kind, old.trigger.traits)
-    return new.workflow == old.trigger.workflow and (_is_claimed(old) or new.resemblance(old.trigger) > 0)
+        return (trigger.kind, trigger.traits) == (old.trigger.kind, old.trigger.traits)
+    if trigger.workflow != old.trigger.workflow or (old.has_ended and trigger.kind != old.trigger.kind):
+        return False
+    was_edited = new.has_new_release and trigger.kind != "time" and trigger.resemblance(old.trigger) > 0
+    return _is_claimed(old) or was_edited

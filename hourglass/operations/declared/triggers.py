@@ -1,13 +1,11 @@
 """Reads the creator's schedules, and matches them with the triggers that a project declares."""
 
-from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, replace
-from functools import partial
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
-from hourglass.chain.schedule_marks import ScheduleMark, find_mark
+from hourglass.chain.schedule_marks import ScheduleMark
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
+from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.operations.declared.terms import exact_duration
 from hourglass.operations.declared.trigger_diff import Declared, Trigger, Undeclared, compare
@@ -15,12 +13,13 @@ from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.creating import (
     ScheduleCreator,
     WorkflowStartRules,
+    by_preference,
     can_start,
     list_own_schedules,
 )
-from hourglass.operations.schedules.holds import is_held
+from hourglass.operations.schedules.history import ScheduleHistory, read_schedule_history
 from hourglass.operations.schedules.owned import OwnedAccount
-from hourglass.workflow.identifiers import WORD_BYTES, Address
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import Schedule
 from hourglass.workflow.start_rules import MinimumAmountEvent
 
@@ -33,6 +32,13 @@ class Rule:
     starts: WorkflowStartRules
     label: str
     existing: ScheduleOverview | None
+    history: ScheduleHistory = field(default_factory=ScheduleHistory)
+    """The record of the existing schedule, which is read only if an interrupted run has left a hold."""
+
+    @property
+    def key(self) -> tuple[str, WorkflowStartRules]:
+        """The rule's identity in a plan."""
+        return self.workflow, self.starts
 
     @property
     def schedule(self) -> Address | None:
@@ -47,13 +53,25 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class OldSchedule:
-    """A schedule that has not ended, and whose terms the project does not declare."""
+    """A schedule whose terms the project does not declare, or that repeats the schedule of a declared trigger."""
 
     overview: ScheduleOverview
     """Its `starts` describes all terms."""
     timing: Schedule | None
-    mark: ScheduleMark | None
+    history: ScheduleHistory
     successor: Rule | None = None
+    is_surplus: bool = False
+    """True if another schedule with the same terms serves the trigger."""
+
+    @property
+    def mark(self) -> ScheduleMark | None:
+        """The origin that the schedule's creation records."""
+        return self.history.mark
+
+    @property
+    def has_ended(self) -> bool:
+        """True if the schedule can start nothing more."""
+        return OwnedAccount.of_schedule(self.overview).has_ended
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +80,7 @@ class TriggerChanges:
 
     rules: list[Rule]
     ending: list[OldSchedule]
-    """The schedules that are replaced, or whose trigger was removed."""
+    """The schedules that are replaced or surplus, or whose trigger was removed."""
     kept: list[OldSchedule]
     """The undeclared schedules that the project may never have declared."""
     orphaned: list[ScheduleOverview]
@@ -74,46 +92,115 @@ async def read_trigger_changes(
     starts: Mapping[str, WorkflowStartRules],
     removed: Collection[str],
     *,
+    changed: Collection[str],
     reuses_idle: bool,
+    follows_ended: bool,
 ) -> TriggerChanges:
     """Compare the triggers of each workflow with the account's schedules. Raises ConfigError or ChainError.
 
-    Without `reuses_idle`, a trigger whose schedule is paused, has ended or has no funds needs a new one.
+    Args:
+        account: The creator.
+        starts: The triggers of each of the project's workflows.
+        removed: The workflows that the project no longer lists.
+        changed: The workflows that get another release.
+        reuses_idle: Whether a schedule that has ended or has no funds still serves its trigger. A paused one does.
+        follows_ended: Whether a declared schedule without runs counts as the predecessor of an edited trigger.
     """
-    owned, rules, matched = await list_own_schedules(account, account.address), [], set[Address]()
+    owned = [
+        each
+        for each in await list_own_schedules(account, account.address)
+        if each.workflow in starts or each.workflow in removed
+    ]
+    was_interrupted = any(is_held(each.limits) for each in owned)
+    rules, matched, surplus = list[Rule](), set[Address](), list[OldSchedule]()
     for name, declared in starts.items():
         for label, single in single_rules(declared):
-            same = await find_same(account, name, single, owned)
+            same = by_preference(await find_same(account, name, single, owned))
+            existing = next((each for each in same if reuses_idle or _will_serve(each)), None)
+            rule = Rule(name, single, label, existing)
+            if existing is not None and was_interrupted:
+                rule = replace(
+                    rule, history=await read_schedule_history(account.schedules, existing.schedule)
+                )
+            # Two rules can differ only in what a schedule does not record, and then share one.
+            surplus += [
+                replace(await _read_old(account, each), is_surplus=True)
+                for each in same
+                if each is not existing
+                and each.schedule not in matched
+                and not OwnedAccount.of_schedule(each).has_ended
+            ]
             matched.update(each.schedule for each in same)
-            usable = [each for each in same if reuses_idle or can_start(each)]
-            rules.append(
-                Rule(name, single, label, max(usable, key=lambda each: each.is_active, default=None))
-            )
-    position = {each.schedule: index for index, each in enumerate(owned)}
-    by_age = sorted(rules, key=lambda rule: position[rule.existing.schedule] if rule.existing else 0)
-    old = {
-        each.schedule: await _read_old(account, each)
-        for each in owned
-        if (each.workflow in starts or each.workflow in removed)
-        and each.schedule not in matched
-        and not OwnedAccount.of_schedule(each).has_ended
-    }
-    difference = compare(
-        [Declared(_trigger_of(account, rule), rule.schedule) for rule in by_age],
-        [
-            _as_undeclared(each, each.overview.workflow in removed)
-            for each in old.values()
-            # Its owner may have paused an unmarked schedule long ago, so no trigger was just edited from it.
-            if each.mark is not None or not each.overview.is_paused
-        ],
+            rules.append(rule)
+    surplus = [each for each in surplus if all(rule.schedule != each.overview.schedule for rule in rules)]
+    found = await _read_undeclared(
+        account, [each for each in owned if each.schedule not in matched], follows_ended
     )
-    replaced = [replace(old[address], successor=by_age[n]) for address, n in difference.replaced.items()]
+    old = {each.overview.schedule: each for each in found if _may_precede(each, found, removed)}
+    difference = compare(
+        [
+            Declared(
+                _trigger_of(account, rule),
+                rule.schedule,
+                rule.history.created_at,
+                rule.history.is_unfinished,
+                rule.workflow in changed,
+            )
+            for rule in rules
+        ],
+        [_as_undeclared(each, each.overview.workflow in removed) for each in old.values()],
+    )
+    replaced = [replace(old[address], successor=rules[n]) for address, n in difference.replaced.items()]
+    rest = surplus + [
+        each for each in found if each.overview.schedule not in old and each.overview.workflow in starts
+    ]
     return TriggerChanges(
         rules,
-        [*replaced, *(old[address] for address in difference.removed)],
-        [old[address] for address in difference.kept],
-        [each.overview for each in old.values() if each.overview.workflow in removed],
+        [
+            *replaced,
+            *(old[address] for address in difference.removed),
+            *(each for each in rest if each.mark is ScheduleMark.DECLARED),
+        ],
+        [
+            *(old[address] for address in difference.kept),
+            *(each for each in rest if each.mark is not ScheduleMark.DECLARED),
+        ],
+        [each.overview for each in found if each.overview.workflow in removed],
     )
+
+
+def _will_serve(overview: ScheduleOverview) -> bool:
+    is_waiting = overview.is_paused and not OwnedAccount.of_schedule(overview).has_ended
+    return can_start(overview) or is_waiting or is_held(overview.limits)
+
+
+async def _read_undeclared(
+    account: ScheduleAccount, schedules: Sequence[ScheduleOverview], follows_ended: bool
+) -> list[OldSchedule]:
+    """Return the schedules that have not ended, and the declared ones without runs that still matter."""
+    found = []
+    for each in schedules:
+        has_runs = each.limits is None or each.limits.runs > 0
+        if not OwnedAccount.of_schedule(each).has_ended:
+            found.append(await _read_old(account, each))
+        elif not has_runs and (follows_ended or is_held(each.limits)):
+            old = await _read_old(account, each)
+            found += [old] if old.mark is ScheduleMark.DECLARED else []
+    return found
+
+
+def _may_precede(old: OldSchedule, others: Sequence[OldSchedule], removed: Collection[str]) -> bool:
+    """Return False for a schedule from which no trigger can just have been edited."""
+    overview = old.overview
+    if old.history.is_unfinished and old.mark is ScheduleMark.DECLARED:
+        return False
+    if old.has_ended:  # Its owner may have created it again.
+        terms = overview.workflow, overview.starts
+        return all(
+            each.has_ended or (each.overview.workflow, each.overview.starts) != terms for each in others
+        )
+    # Earlier releases advised pausing the schedule of an edited trigger.
+    return old.mark is not None or not overview.is_paused or overview.workflow in removed
 
 
 async def find_same(
@@ -164,26 +251,8 @@ async def _read_old(account: ScheduleAccount, overview: ScheduleOverview) -> Old
     else:
         conditions = describe_filter(overview.awaits.topics, overview.awaits.at_least)
         label = ", ".join(filter(None, (overview.starts, conditions)))
-    return OldSchedule(replace(overview, starts=label), timing, await _read_mark(account, overview.schedule))
-
-
-async def _read_mark(account: ScheduleAccount, schedule: Address) -> ScheduleMark | None:
-    """Return the mark in the transaction that created a schedule, or None if the endpoint has no such record."""
-    chain = account.chain
-    topics = load_contract("Schedules").event_topic("ScheduleCreated"), schedule.rjust(WORD_BYTES, b"\0")
-    read = partial(chain.logs_matching, account.schedules.address, topics)
-    first, last = await chain.start_block(), (await chain.head()).number
-    async for _, logs in read_in_ranges(
-        read, first, last, newest_first=True, size=sparse_search_range_size()
-    ):
-        for log in logs:
-            # Nodes drop the index of old transactions by hash, but keep the blocks.
-            block = await chain.rpc.request("eth_getBlockByNumber", hex(log.block), True)
-            for transaction in block["transactions"] if block else ():
-                if transaction["hash"] == f"0x{log.tx_hash.hex()}":
-                    return find_mark(bytes.fromhex(transaction["input"][2:]))
-            return None
-    return None
+    history = await read_schedule_history(account.schedules, overview.schedule)
+    return OldSchedule(replace(overview, starts=label), timing, history)
 
 
 def _trigger_of(account: ScheduleAccount, rule: Rule) -> Trigger:
@@ -201,4 +270,5 @@ def _as_undeclared(old: OldSchedule, is_orphaned: bool) -> Undeclared:
     else:
         assert overview.awaits is not None
         trigger = Trigger.of_event(overview.workflow, overview.awaits.emitter, overview.awaits.topics)
-    return Undeclared(trigger, overview.schedule, old.mark, is_held(overview.limits), is_orphaned)
+    held_at = old.history.held_at if is_held(overview.limits) else None
+    return Undeclared(trigger, overview.schedule, old.mark, held_at, is_orphaned, old.has_ended)

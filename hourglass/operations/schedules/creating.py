@@ -39,7 +39,7 @@ from hourglass.operations.schedules.funding import (
     find_token_shortfall,
     warn_about_funding,
 )
-from hourglass.operations.schedules.owned import is_closed
+from hourglass.operations.schedules.owned import OwnedAccount, is_closed
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.operations.schedules.sponsoring import (
     NO_DAILY_LIMIT,
@@ -154,6 +154,8 @@ class ScheduleCreator:
     """True for `funding.schedules`, which pays once: a paused, ended or empty schedule is not created again."""
     vault: AtCostVault | None = None
     """The vault in which the account's balance pays for the schedules. A declared schedule's plan sponsors it."""
+    initial_limits: SpendingLimits | None = None
+    """The limits of a new schedule, if the caller sets `limits` itself afterwards."""
 
     @classmethod
     async def for_balance(
@@ -309,7 +311,7 @@ class ScheduleCreator:
         schedules, now = self.account.schedules, (await self.account.chain.head()).timestamp
         planned, terms = [], (self.creator, self.workflow)
         for schedule in starts.times:
-            limits = replace(self.limits, runs=schedule.runs)
+            limits = self.initial_limits or replace(self.limits, runs=schedule.runs)
             call = schedules.build_create_timed_schedule_call(*terms, schedule, limits, now, self.deposit_wei)
             planned.append(
                 _PlannedSchedule(
@@ -325,7 +327,7 @@ class ScheduleCreator:
         self, event: ChainEvent | ResultEvent, existing: Sequence[ScheduleOverview]
     ) -> _PlannedSchedule:
         call = self.account.schedules.build_create_event_schedule_call(
-            self.creator, self.workflow, event, self.limits, self.deposit_wei
+            self.creator, self.workflow, event, self.initial_limits or self.limits, self.deposit_wei
         )
         check_addresses_match_chain(call.data, self.account.chain.chain_id)
         return _PlannedSchedule(call, await self._find_event_schedule(event, existing))
@@ -450,10 +452,8 @@ class ScheduleCreator:
     async def reusable_schedules(self) -> tuple[ScheduleOverview, ...]:
         """Return the account's active, funded schedules for this workflow. With `is_declared`, the others follow."""
         known = await list_own_schedules(self.account, self.creator)
-        owned = [each for each in known if each.workflow == self.workflow]
-        active = list(filter(can_start, owned))
-        idle = [overview for overview in reversed(owned) if self.is_declared and overview not in active]
-        return *active, *sorted(idle, key=lambda overview: not is_active(overview))
+        owned = by_preference([each for each in known if each.workflow == self.workflow])
+        return tuple(each for each in owned if self.is_declared or can_start(each))
 
     async def _find_identical_schedule(
         self, wanted: Schedule, call: CallContract, known: Sequence[ScheduleOverview]
@@ -511,6 +511,13 @@ async def list_own_schedules(account: ScheduleAccount, creator: Address) -> list
 def can_start(overview: ScheduleOverview) -> bool:
     """Return True for an active schedule with funds, or one that an interrupted command has yet to sponsor."""
     return is_active(overview) and (overview.can_pay or is_meant_for_sponsorship(overview.limits))
+
+
+def by_preference(schedules: Sequence[ScheduleOverview]) -> list[ScheduleOverview]:
+    """Return the schedules that can start, oldest first, and then the empty, paused and ended ones, newest first."""
+    idle = [each for each in reversed(schedules) if not can_start(each)]
+    idle.sort(key=lambda each: (not is_active(each), OwnedAccount.of_schedule(each).has_ended))
+    return [*filter(can_start, schedules), *idle]
 
 
 def note_daily_limits(payer: Payer, schedules: Sequence[CreatedSchedule]) -> None:

@@ -5,6 +5,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -206,9 +207,20 @@ async def test_another_service_keeps_running_and_keeps_the_shared_money(author: 
     assert await ether_in(author, vault) == [0, 0, 0]
 
 
-async def test_an_unreachable_chain_is_reported_and_the_source_chain_is_still_closed(author: Author) -> None:
+async def test_an_unreachable_chain_is_reported_and_the_source_chain_is_still_closed(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
     schedule = (await author.publish())["schedules"][0]["schedule"]
     (reachable,) = author.user.settings["chains"]
+    author.sent.clear()
+    for setting in ("schedules", "deliveries", "reports"):
+        complete = dict(author.user.settings["chain"])
+        del author.user.settings["chain"][setting]
+        with pytest.raises(ConfigError, match=f"no `chain.{setting}`"):
+            await author.user.run(*CLOSE, "--yes")
+        author.user.settings["chain"] = complete
+    assert author.sent == []
+
     author.user.settings["chains"] = [reachable | {"rpc_url": CLOSED_URL}]
     closing = await author.user.ask(*CLOSE, "--yes", code=3)
     assert [failure["chain id"] for failure in closing["failures"]] == [CHAINS[1]]
@@ -217,6 +229,13 @@ async def test_an_unreachable_chain_is_reported_and_the_source_chain_is_still_cl
     author.user.settings["chains"] = []
     (failure,) = (await author.user.ask(*CLOSE, code=2))["failures"]
     assert (failure["chain id"], failure["reason"]) == (CHAINS[1], "invalid_config")
+    reports = author.user.settings["chain"].pop("reports")
+    assert f"No money remains on chain {CHAINS[0]}." in await said(author, *CLOSE)
+    # The test's contract stands for one that `hourglass deploy` has put at its CREATE2 address.
+    build = SimpleNamespace(create2_address=lambda *_: Address.parse(reports))
+    monkeypatch.setattr("hourglass.operations.closing.reach.builds_of", lambda _: [build])
+    assert "No money remains" not in await said(author, *CLOSE, code=2)
+    author.user.settings["chain"]["reports"] = reports
     author.user.settings["chains"] = [reachable]
     assert total((await author.user.ask(*CLOSE, "--yes"))["returned"]) == ETHER.parse_amount("0.5")
     assert await ether_in(author, schedule) == [0, 0, 0]

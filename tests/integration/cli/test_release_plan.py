@@ -17,18 +17,25 @@ from real_safe import RealSafe
 from shared_chain import SharedChain
 from typer.testing import CliRunner, Result
 
+from hourglass import Workflow
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.schedule_marks import ScheduleMark
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.client import Client
 from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence
+from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.closing.service import close_workflows
+from hourglass.operations.declared.plan import describe_limits
 from hourglass.operations.releases.rollback import roll_back
 from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
-from hourglass.operations.schedules.holds import is_held
+from hourglass.operations.schedules.owned import is_closed
+from hourglass.operations.starting import start
 from hourglass.workflow.release import release_of
 from hourglass.workflow.schedules import build_schedule
 from hourglass.workflow.starting_event import decode_event_payload
@@ -115,9 +122,9 @@ async def test_each_event_starts_once_while_an_interrupted_publish_replaces_its_
         for overview in await editor.schedules():
             assert overview.awaits is not None
             for event in (await account.schedules.scan_events((overview.awaits,), None)).occurrences:
-                start = await account.schedules.prepare_start(event, other.account.address)
-                if isinstance(start, StartOccurrence):
-                    await other.send(start)
+                call = await account.schedules.prepare_start(event, other.account.address)
+                if isinstance(call, StartOccurrence):
+                    await other.send(call)
 
     async def emit_and_interrupt() -> None:
         call = CallContract(EMITTER, keccak(b"Requested(uint256)") + (300).to_bytes(32, "big"))
@@ -142,7 +149,8 @@ async def test_each_event_starts_once_while_an_interrupted_publish_replaces_its_
 
 
 async def test_an_edit_that_is_undone_after_an_interruption_ends_the_hold(editor: Editor) -> None:
-    await editor.publish({"job": [every(1)]})
+    address = (await editor.publish({"job": [every(1)]})).schedules[0].address
+    await editor.account.send_owner_call(address, "setLimits", LIMITS.as_tuple())
 
     async def stop_at_the_hold() -> None:
         if editor.sent[-1] == "setLimits":
@@ -152,9 +160,11 @@ async def test_an_edit_that_is_undone_after_an_interruption_ends_the_hold(editor
     with pytest.raises(Interrupted):
         await editor.publish({"job": [every(2)]})
     editor.after_transaction = None
+    shown = json.loads((await run(editor, "schedule", "show", str(address), "-o", "json")).stdout)
+    assert (shown["state"], shown["lasts until"], "is on hold" in shown["why"]) == ("on hold", "", True)
     await editor.publish({"job": [every(1)]})
     (schedule,) = await editor.schedules()
-    assert (schedule.is_active, is_held(schedule.limits)) == (True, False)
+    assert (schedule.is_active, schedule.limits) == (True, LIMITS)
 
 
 async def test_streams_and_watchers_follow_their_schedules_successor(editor: Editor) -> None:
@@ -171,16 +181,164 @@ async def test_streams_and_watchers_follow_their_schedules_successor(editor: Edi
     assert any("schedules of keeper were ended" in text for text in editor.notes.texts)
 
 
-async def test_an_unmarked_schedule_is_claimed_only_by_a_similar_trigger(editor: Editor) -> None:
-    account = editor.account
-    await editor.publish({"job": []})
-    now = (await account.chain.head()).timestamp
-    for timing in (build_schedule("1h"), build_schedule("5h", payload=b"own")):
-        terms = account.address, "job", timing, LIMITS, now, ETHER
-        await account.send(account.schedules.build_create_timed_schedule_call(*terms))
-    await editor.publish({"job": [every(2)]})
-    assert await editor.active() == {("job", 2 * HOUR_S, b""): 1, ("job", 5 * HOUR_S, b"own"): 1}
-    assert sum("hourglass schedule delete" in text for text in editor.notes.texts) == 1
+async def test_an_unmarked_schedule_is_claimed_only_for_an_event_in_a_changed_release(editor: Editor) -> None:
+    account, editor.funding = editor.account, "none"
+    project = {"job": [every(24), on_event(200)]}
+    await editor.publish(project)
+    terms, now = (account.address, "job"), (await account.chain.head()).timestamp
+    earlier = Workflow("job")
+    earlier.on_event(str(EMITTER), "Requested(uint256)", at_least=100)
+    (event,) = earlier.awaited
+    for call in (
+        account.schedules.build_create_timed_schedule_call(*terms, build_schedule("1h"), LIMITS, now, ETHER),
+        account.schedules.build_create_event_schedule_call(*terms, event, LIMITS, ETHER),
+    ):
+        await account.send(call)
+    await editor.publish(project)
+    assert editor.sent == []
+    assert sum("twice" in text and "hourglass schedule delete" in text for text in editor.notes.texts) == 2
+    await editor.publish(project, code=1)
+    assert await editor.active() == {("job", HOUR_S, b""): 1, ("job", 200): 1}
+
+    for each in await editor.schedules():
+        await account.send_owner_call(each.schedule, "setPaused", True)
+    editor.funding = "own deposits"
+    await editor.publish(project, code=1)
+    assert (await editor.active(), len(await editor.schedules())) == ({}, 4)
+
+
+SLOW_FUNDINGS = [pytest.param(each, marks=pytest.mark.soak) for each in ("own deposits", "--deposit", "none")]
+
+
+@pytest.mark.parametrize("funding", ["balance", *SLOW_FUNDINGS])
+async def test_a_paused_schedule_passes_its_settings_on_and_nothing_can_start_in_between(
+    editor: Editor, funding: str
+) -> None:
+    account, deposit = editor.account, "2" if funding == "--deposit" else None
+    editor.funding = "none" if deposit else funding
+    first = await editor.publish(
+        {"stream": ['every("1h", runs=3)']}, deposit="2" if editor.funding == "none" else None
+    )
+    old, chosen = first.schedules[0].address, SpendingLimits(ETHER // 2, 70 * 10**9, 1)
+    await account.send_owner_call(old, "setLimits", chosen.as_tuple())
+    await account.send_owner_call(old, "setPaused", True)
+    await account.cancel_executions(old)
+
+    async def check_and_interrupt() -> None:
+        assert await editor.active() == {}
+        if editor.sent[-1] in ("create", "setPaused", "setLimits"):
+            raise Interrupted
+
+    edited = {"stream": ['every("2h", runs=3)']}
+    steps = (await editor.publish(edited, deposit=deposit, dry_run=True)).declared.steps
+    hold, creation = (
+        step.description for step in steps if step.description.startswith(("Put", "Create a sch"))
+    )
+    assert ("on hold" in hold, "for 1 remaining run" in creation, "It is paused" in creation) == (True,) * 3
+    editor.after_transaction = check_and_interrupt
+    for _ in range(10):
+        with suppress(Interrupted):
+            await editor.publish(edited, deposit=deposit)
+            break
+    editor.after_transaction = None
+    assert editor.sent == []
+    await editor.publish({"stream": ['every("3h", runs=3)']}, deposit=deposit)
+    *ended, new = await editor.schedules()
+    assert [is_closed(each.limits) for each in ended] == [True, True]
+    assert (new.is_paused, new.limits, await editor.running("stream")) == (True, chosen, [])
+    assert (new.balance_wei > 0) != (new.sponsor is not None)
+
+
+async def test_an_edit_keeps_the_remaining_runs_unless_it_changes_them_and_revives_no_deleted_schedule(
+    editor: Editor,
+) -> None:
+    async def publish(trigger: str) -> tuple[bool, int]:
+        await editor.publish({"job": [trigger]})
+        newest = (await editor.schedules())[-1]
+        assert newest.limits is not None
+        return newest.is_paused, newest.limits.runs
+
+    await publish('every("1h", runs=3)')
+    (first,) = await editor.schedules()
+    await editor.anvil.mine_at(first.next_at)
+    await editor.account.send_owner_call(first.schedule, "start")
+    assert await publish('every("2h", runs=3)') == (False, 2)
+    assert await publish('every("3h", runs=5)') == (False, 5)
+    await run(editor, "schedule", "delete", str((await editor.schedules())[-1].schedule))
+    assert await publish('every("4h", runs=5)') == (True, 5)
+    assert any("was deleted" in text for text in editor.notes.texts)
+    await publish('every("4h", runs=5)')
+    assert editor.sent == []
+
+
+async def test_waiting_events_start_only_if_they_match_the_new_trigger(editor: Editor) -> None:
+    other = TransactionSender(editor.account.chain, editor.anvil.accounts[5])
+    await editor.anvil.request("anvil_setCode", str(EMITTER), LOGGER_CODE)
+    await editor.publish({"job": [on_event(100)]})
+
+    async def emit(amount: int) -> None:
+        await other.send(CallContract(EMITTER, keccak(b"Requested(uint256)") + amount.to_bytes(32, "big")))
+
+    for trigger, starts in (
+        (on_event(1_000), 1),
+        (on_event(1_000).replace(str(EMITTER), "0x" + "71" * 20), 0),
+    ):
+        await emit(300)
+        await emit(2_000)
+        await editor.publish({"job": [trigger]})
+        assert editor.sent.count("start") == starts
+        assert sum(text.startswith("! 1 of the events") for text in editor.notes.texts) == 1
+
+
+async def test_a_default_limit_that_follows_the_gas_price_needs_one_consent(editor: Editor) -> None:
+    await editor.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(100 * 10**9))
+    await editor.anvil.request("evm_mine")
+    confirmations: list[bool] = []
+    await editor.publish({"job": [every(1)]}, confirm=confirmations.append)
+    (schedule,) = await editor.schedules()
+    assert schedule.limits is not None
+    assert schedule.limits.per_day_wei > 2 * ETHER // DEFAULT_DEPOSIT_DAYS
+    shown = describe_limits(schedule.limits.per_day_wei, schedule.limits.max_gas_price_wei)
+    assert (len(confirmations), sum(shown in text for text in editor.notes.texts)) == (1, 1)
+
+
+async def test_a_trigger_keeps_one_schedule(editor: Editor) -> None:
+    account, editor.funding, project = editor.account, "none", {"job": [every(9)]}
+    first = (await editor.publish(project, deposit="1")).schedules[0].address
+    await account.send_owner_call(first, "setPaused", True)
+    await editor.publish(project, deposit="1")
+    assert editor.sent == []
+
+    await account.send_owner_call(first, "setPaused", False)
+    creator = ScheduleCreator(account, account.address, "job", LIMITS, ETHER)
+    timing = build_schedule("9h", overlap="start")
+    for mark in ScheduleMark:
+        await creator.create(WorkflowStartRules((timing,), mark=mark), again=True)
+    await editor.publish(project)
+    kept, surplus, manual = await editor.schedules()
+    assert (kept.is_active, is_closed(surplus.limits), manual.is_active) == (True, True, True)
+    assert any("twice" in text and f"delete {manual.schedule}" in text for text in editor.notes.texts)
+
+
+async def test_a_workflow_that_is_started_on_demand_after_its_schedule_keeps_the_shared_money(
+    editor: Editor,
+) -> None:
+    account, editor.funding = editor.account, "balance"
+
+    async def start_on_demand() -> None:
+        latest = await account.chain.latest_workflow(account.address, "job_x")
+        assert latest is not None
+        await cancel_if_running(account, await start(account.chain, account.sender, latest, b""))
+
+    await editor.publish({"job_x": [every(1)]})
+    await start_on_demand()
+    await editor.publish({"job_x": []})
+    await editor.publish({"job_y": [every(1)]})
+    assert (await close_workflows(account, ["job_y"], dry_run=True)).kept == ()
+    assert any("count as unused" in text and "job_x" in text for text in editor.notes.texts)
+    await start_on_demand()
+    (kept,) = (await close_workflows(account, ["job_y"])).kept
+    assert "job_x (started within 30 days)" in kept.reason
 
 
 async def test_a_safe_replaces_a_schedule_atomically_and_cancels_in_a_later_part(editor: Editor) -> None:

@@ -57,10 +57,16 @@ def test_every_declared_schedule_ends_and_no_manual_one_does(cases: int) -> None
 
     for _ in range(cases):
         declared = [
-            Declared(choose(), chance.choice([None, address(99)])) for _ in range(chance.randrange(5))
+            Declared(choose(), chance.choice([None, address(99)]), 5, has_new_release=chance.random() < 0.5)
+            for _ in range(chance.randrange(5))
         ]
         undeclared = [
-            Undeclared(choose(), address(n), chance.choice([DECLARED, MANUAL, None]), chance.random() < 0.2)
+            Undeclared(
+                choose(),
+                address(n),
+                chance.choice([DECLARED, MANUAL, None]),
+                chance.choice([None, None, None, 4, 6]),
+            )
             for n in range(chance.randrange(6))
         ]
         found = compare(declared, undeclared)
@@ -73,8 +79,40 @@ def test_every_declared_schedule_ends_and_no_manual_one_does(cases: int) -> None
                 assert (old.schedule in found.kept) == (old.mark is MANUAL)
             elif not old.is_held and old.schedule not in found.kept:
                 assert new is not None
-                assert new.schedule is None
+                assert (new.schedule, new.has_new_release, new.trigger.kind) == (None, True, "event")
                 assert new.trigger.traits & old.trigger.traits
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "has_new_release", "is_claimed"),
+    [
+        (event(1, 1), event(1, 2), True, True),
+        (event(1, 1), event(1, 2), False, False),
+        (event(1, 1), event(2, 2), True, False),
+        (timed("10m"), timed("24h"), True, False),
+        (timed("10m", b"eth"), timed("24h", b"eth"), True, False),
+    ],
+)
+def test_an_unmarked_schedule_is_claimed_only_for_an_edited_event(
+    old: Trigger, new: Trigger, has_new_release: bool, is_claimed: bool
+) -> None:
+    found = compare(
+        [Declared(new, None, has_new_release=has_new_release)], [Undeclared(old, address(1), None)]
+    )
+    assert (bool(found.replaced), bool(found.kept)) == (is_claimed, not is_claimed)
+
+
+def test_a_resumed_run_pairs_a_held_schedule_with_the_successor_that_followed_its_hold() -> None:
+    declared = [
+        Declared(timed("1h", b"a"), address(7), created_at=3),
+        Declared(timed("4h"), address(8), created_at=11),
+        Declared(timed("5h"), None),
+    ]
+    old = [
+        Undeclared(timed("1h"), address(1), DECLARED, held_at=10),
+        Undeclared(timed("2h"), address(2), DECLARED),
+    ]
+    assert compare(declared, old).replaced == {address(1): 1, address(2): 2}
 
 
 def test_a_transaction_with_both_marks_proves_neither() -> None:

@@ -10,6 +10,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import format_gwei
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.budget import counted_start_wei
+from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.reasons import Reason
 from hourglass.workflow.schedules import DAY_S
@@ -134,6 +135,13 @@ def _describe_state(
         )
         ended = f"{name} has ended and will not start any more executions."
         return ScheduleStatus(ended, Reason.NOT_DUE, left if schedule.balance_wei else "")
+    if is_held(schedule.limits):
+        return ScheduleStatus(
+            f"{name} is on hold for a replacement: it pays at most 1 wei for gas, so no aggregator starts it.",
+            Reason.SCHEDULE_UNPAID,
+            "If `hourglass release publish` was interrupted, run it again. Otherwise, run `hourglass schedule limit "
+            f"{schedule.schedule} --max-gas-price …`.",
+        )
     if not refusal and not schedule.is_registered:
         refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
     if refusal := refusal or (foresee_obstacle(schedule) if due is None else schedule.obstacle):

@@ -90,6 +90,7 @@ def test_what_is_in_the_way_is_named_with_its_remedy(
         ),
         (replace(HOURLY, next_at=NOW - 9_000), None, None, "has missed", Reason.SCHEDULE_UNSERVED),
         (replace(HOURLY, is_paused=True), LATE, None, "is paused", Reason.NOT_DUE),
+        (replace(HOURLY, limits=SpendingLimits(10**18, 1)), LATE, None, "is on hold", Reason.SCHEDULE_UNPAID),
         (replace(HOURLY, next_at=None), None, None, "has ended", Reason.NOT_DUE),
         (replace(BY_EVENTS, limits=SpendingLimits(ETHER, 1, 0)), None, None, "has ended", Reason.NOT_DUE),
         (replace(BY_EVENTS, balance_wei=0), None, None, "has no deposit", Reason.SCHEDULE_UNPAID),

@@ -1,0 +1,109 @@
+"""Creates the schedule of one declared trigger, with the settings that it inherits.
+
+The factory cannot create a paused schedule, so such a successor is created without runs, which nobody can start. Every
+successor that inherits a setting is created on hold with its declaration's limits, and gets its own limits last. Its
+logs therefore show the next edit what was declared, and show the next run whether this one was interrupted.
+"""
+
+from dataclasses import dataclass, replace
+
+from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.operations.declared.inheritance import Inheritance
+from hourglass.operations.declared.plan import Plan
+from hourglass.operations.schedules.creating import CreatedSchedule, ScheduleCreator, WorkflowStartRules
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.schedules import UNLIMITED_RUNS
+
+
+@dataclass(frozen=True, slots=True)
+class Creation:
+    """A schedule that a plan creates, or whose creation it finishes."""
+
+    creator: ScheduleCreator
+    starts: WorkflowStartRules
+    """A single rule."""
+    defaults: SpendingLimits
+    """The limits of a schedule without a predecessor."""
+    limits: SpendingLimits
+    inheritance: Inheritance | None
+
+    @classmethod
+    async def prepare(
+        cls, plan: Plan, creator: ScheduleCreator, version: RegisteredWorkflow, starts: WorkflowStartRules
+    ) -> "Creation":
+        """Choose the limits, and add the hold on the predecessor, which the creation must follow. Raises ChainError."""
+        key, timing = (creator.workflow, starts), next(iter(starts.times), None)
+        defaults = await creator.fit_limits(version, timing)
+        per_day_wei = plan.daily_limits.setdefault((key, creator.limits), defaults.per_day_wei)
+        inheritance = plan.inheritances.get(key)
+        if inheritance and inheritance.unfinished and inheritance.unfinished.limits:
+            per_day_wei = inheritance.unfinished.limits.per_day_wei
+        defaults = replace(defaults, per_day_wei=per_day_wei, runs=timing.runs if timing else UNLIMITED_RUNS)
+        if (hold := plan.holds.pop(key, None)) is not None:
+            plan.steps.append(hold)
+        return cls(
+            creator, starts, defaults, inheritance.apply(defaults) if inheritance else defaults, inheritance
+        )
+
+    @property
+    def is_paused(self) -> bool:
+        """True if the schedule must not start anything until its owner resumes it."""
+        return self.inheritance is not None and bool(self.inheritance.stop)
+
+    @property
+    def unfinished(self) -> ScheduleOverview | None:
+        """The schedule, if it exists already."""
+        return None if self.inheritance is None else self.inheritance.unfinished
+
+    def describe_runs(self) -> str:
+        """Return a clause about a limited number of runs, which falls while the predecessor runs, or ""."""
+        runs = self.limits.runs
+        if runs == UNLIMITED_RUNS:
+            return ""
+        is_rest = self.inheritance is not None and self.inheritance.runs is not None
+        return f", for {runs:,} {'remaining ' * is_rest}run{'s' * (runs != 1)}"
+
+    def describe_pause(self) -> str:
+        """Return the sentences that announce a paused schedule, after a space, or ""."""
+        if self.inheritance is None or not self.inheritance.stop:
+            return ""
+        return (
+            f" It is paused and starts nothing, because the schedule {self.inheritance.predecessor} "
+            f"{self.inheritance.stop}. `hourglass schedule resume` starts it."
+        )
+
+    def describe_finish(self) -> str:
+        """Return the step for a schedule that exists already."""
+        assert self.unfinished is not None
+        return (
+            f"Finish setting up the schedule {self.unfinished.schedule} of {self.creator.workflow}"
+            f"{self.describe_runs()}.{self.describe_pause()}"
+        )
+
+    async def apply(self, renewal_wei: int = 0) -> CreatedSchedule:
+        """Create the schedule unless it exists, and set it up. Raises ConfigError or ChainError."""
+        account, limits, inheritance = self.creator.account, self.limits, self.inheritance
+        if inheritance is not None and inheritance.runs is not None:
+            # An occurrence can start between the plan and the hold.
+            limits = replace(limits, runs=(await account.schedules.limits(inheritance.predecessor)).runs)
+        creator = replace(self.creator, limits=limits, has_default_limit=False)
+        if limits == self.defaults and not self.is_paused and self.unfinished is None:
+            return (await creator.create(self.starts, renewal_deposit_wei=renewal_wei)).schedules[0]
+        held = replace(self.defaults, max_gas_price_wei=HELD_GAS_PRICE_WEI)
+        # Without a daily limit either, the schedule would count as closed.
+        stopped = replace(held, per_day_wei=held.per_day_wei or 1, runs=0)
+        creator = replace(
+            creator,
+            initial_limits=stopped if self.is_paused else held,
+            is_declared=creator.is_declared or self.unfinished is not None,
+        )
+        (created,) = (await creator.create(self.starts, renewal_deposit_wei=renewal_wei)).schedules
+        address, overview = created.address, created.overview
+        if self.is_paused and not overview.is_paused:
+            await account.send_owner_call(address, "setPaused", True)
+        if overview.limits is not None and not overview.limits.runs and limits.runs != held.runs:
+            await account.send_owner_call(address, "setLimits", held.as_tuple())
+        await account.send_owner_call(address, "setLimits", limits.as_tuple())
+        latest = await account.schedules.get_overview(address)
+        return replace(created, overview=replace(latest, starts=overview.starts))
