@@ -17,8 +17,6 @@ def require_contracts(network: NetworkConfig) -> None:
         setting, missed = "schedules", "leave schedules running with their deposits"
     elif chain.deliveries is None:
         setting, missed = "deliveries", "miss the renewal account and the consumers"
-    elif chain.reports is None and network.chains:
-        setting, missed = "reports", "miss the consumers on other chains"
     else:
         return
     raise invalid_config_error(

@@ -213,12 +213,13 @@ async def test_an_unreachable_chain_is_reported_and_the_source_chain_is_still_cl
     schedule = (await author.publish())["schedules"][0]["schedule"]
     (reachable,) = author.user.settings["chains"]
     author.sent.clear()
-    for setting in ("schedules", "deliveries", "reports"):
-        complete = dict(author.user.settings["chain"])
-        del author.user.settings["chain"][setting]
-        with pytest.raises(ConfigError, match=f"no `chain.{setting}`"):
+    complete = author.user.settings["chain"]
+    for missing, chains in ((["schedules"], []), (["deliveries", "reports"], []), (["reports"], [reachable])):
+        partial = {name: value for name, value in complete.items() if name not in missing}
+        author.user.settings |= {"chain": partial, "chains": chains}
+        with pytest.raises(ConfigError, match=f"`chain.{missing[0]}`"):
             await author.user.run(*CLOSE, "--yes")
-        author.user.settings["chain"] = complete
+    author.user.settings["chain"] = complete
     assert author.sent == []
 
     author.user.settings["chains"] = [reachable | {"rpc_url": CLOSED_URL}]
