@@ -297,7 +297,7 @@ async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
         stands = await schedules.get_overview(made)
         assert stands.lasts_until is not None
         assert stands.starts == "3600s"
-        await sender.send(schedules.build_owner_call(made, "setLimits", (ETHER, 1, 5)))
+        await sender.send(schedules.build_owner_call(made, "setLimits", (ETHER, 2, 5)))
         await anvil.increase_time(3_600)
         assert "the gas price is" in await said()
         await sender.send(schedules.build_owner_call(made, "setPaused", True))
