@@ -1067,7 +1067,7 @@ class Reason(Enum):
         "delivery_overdue", Fault.AGGREGATOR,
         "A result has not reached its consumer in time.",
         "No aggregator sent the delivery, or a consumer on a destination chain rejects it.",
-        "Run `hourglass why` with the execution's ID. Anyone can deliver the result with `hourglass workflow deliver`.",
+        "Check the consumer and the aggregators. Anyone can deliver the result with `hourglass workflow deliver`.",
     )
     FEED_HALTED = (
         "feed_halted", Fault.AUTHOR,
@@ -1079,7 +1079,7 @@ class Reason(Enum):
         "feed_overdue", Fault.AGGREGATOR,
         "A feed's value is older than its heartbeat.",
         "The stream has no values, the feed rejects them, or no aggregator sends the update.",
-        "Run `hourglass why` with the ID of the stream's execution.",
+        "Check the stream and the gas deposit. Anyone can update the feed with `hourglass stream --feed`.",
     )
     DELIVERY_UNPAID = (
         "delivery_unpaid", Fault.AUTHOR,

@@ -26,6 +26,7 @@ from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.services.console_listing import MAX_SHOWN
+from hourglass.extensions.services.facts import DeclaredService
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.extensions.services.text import describe_service
 from hourglass.operations.project.templates import TEMPLATES
@@ -231,7 +232,9 @@ def test_the_first_page_has_the_verdict_and_the_words_of_the_status_command() ->
         )
         async with visit_console(run.node) as visitor:
             page = (await visitor.crawl())["/console/"]
-        health = await ServiceReader(sources).read_health(run.network.admin.address, "keeper")
+        health = await ServiceReader(sources).read_health(
+            run.network.admin.address, DeclaredService("keeper")
+        )
         assert (health.state.value, badges_of(page)[0]) == ("healthy", ("done", "Healthy")), health.problems
         for label, line in describe_service(health):
             assert re.sub(r"\d+ s ago", "", f"{label.capitalize()} {line}") in re.sub(
