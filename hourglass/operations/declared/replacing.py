@@ -41,6 +41,7 @@ from hourglass.operations.schedules.sponsoring import find_sponsoring_vault, spo
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import UNLIMITED_RUNS
+from hourglass.workflow.watching import starts_by_watching
 
 
 @dataclass(slots=True)
@@ -134,7 +135,8 @@ class ReplacementPlanner:
                 continue  # It ends with its workflow.
             step = plan_schedule_end(self.account, old.overview)
             reason = " Another schedule has the same terms." if old.is_surplus else ""
-            plan.steps.append(replace(step, description=step.description + reason))
+            end = partial(self._end, old, step)
+            plan.steps.append(replace(step, description=step.description + reason, apply=end))
         for rule in self.changes.rules:
             is_planned = self.creates_all or any(old.successor is rule for old in self.changes.ending)
             is_finished_above = rule.history.is_unfinished and rule.key in plan.inheritances and is_planned
@@ -144,6 +146,23 @@ class ReplacementPlanner:
                 plan.steps.append(
                     Step(self._chain_id, text, partial(self._release, address, rule.history.chosen))
                 )
+
+    async def _end(self, old: OldSchedule, step: Step) -> None:
+        """Record the schedule to which the watchers move, and apply the step that ends the old schedule."""
+        rule = old.successor
+        if rule is not None and await self._moves_watchers(old, rule):
+            self.plan.successors[old.overview.schedule] = (await self._find_successor(rule)).schedule
+        assert step.apply is not None
+        await step.apply()
+
+    async def _moves_watchers(self, old: OldSchedule, rule: Rule) -> bool:
+        """Return True if a successor with another payload watches at once. One with the same payload is found by it."""
+        if old.timing is None or rule.timing is None or old.timing.payload == rule.timing.payload:
+            return False
+        if self._stays_paused(rule) or not starts_by_watching(self.versions[rule.workflow].definition):
+            return False
+        now = (await self.account.chain.head()).timestamp
+        return old.overview.workflow == rule.workflow and rule.timing.first_at <= now
 
     def _note_other_runs(self, rule: Rule, existing: ScheduleOverview) -> None:
         """The chain has only the runs that remain, so a higher `runs` cannot be told from runs that were used."""

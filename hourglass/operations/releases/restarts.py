@@ -4,8 +4,9 @@ The order is the reverse of a stream's handover: the old execution is cancelled 
 at once could both act on one alarm.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from hourglass.chain.calls import ExecuteWorkflow, Receipt
@@ -27,7 +28,7 @@ from hourglass.operations.starting import start
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules import Overlap
 
 IMMINENT_S = 120
@@ -56,6 +57,8 @@ class Restarter:
     payer: Payer
     latest: RegisteredWorkflow
     max_fee: str | None = None
+    replaced_by: Mapping[Address, Address] = field(default_factory=dict)
+    """The successors of closed schedules whose payload was edited."""
 
     async def restart(self, postponement: str = "", limit: int | None = None) -> list[Restart]:
         """Move the waiting executions to the latest version. Raises ChainError.
@@ -70,7 +73,7 @@ class Restarter:
                 f"a batch cannot check that it still waits, because the chain has no factory at {FACTORY}"
             )
         outcomes, due = [], list[RestartPlan]()
-        for plan in await plan_restarts(self.payer, self.latest):
+        for plan in await plan_restarts(self.payer, self.latest, replaced_by=self.replaced_by):
             if plan.action == "keep":
                 reason = plan.reason
             elif plan.is_orphaned and can_check:
@@ -126,7 +129,8 @@ class Restarter:
         price = None
         if (vault := await FeeVault.find(chain)) is not None:
             initiator = execution.initiator if plan.schedule is None else plan.schedule.address
-            start = latest, initiator, execution.payload, self.max_fee
+            payload = execution.payload if plan.schedule is None else plan.schedule.schedule.payload
+            start = latest, initiator, payload, self.max_fee
             price = (await plan_start_payment(chain, vault, *start)).price
         if plan.schedule is not None:
             call = EvmSchedules.build_owner_call(plan.schedule.address, "startNow")

@@ -232,7 +232,8 @@ async def _move_executions(
     for latest in versions:
         moved = sum(step.state in ("restarted", "cancelled") for step in switch.restarts)
         limit = MAX_PER_BATCH - moved if is_for_safe() else None
-        switch.restarts += await Restarter(payer, latest, options.max_fee).restart(postponement, limit)
+        restarter = Restarter(payer, latest, options.max_fee, switch.declared.successors)
+        switch.restarts += await restarter.restart(postponement, limit)
 
 
 async def _wait_for_quorum(

@@ -4,7 +4,7 @@ Progress is read from the chain. A waiting execution that was cancelled after th
 successor, marks a restart that was interrupted.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Literal
 
@@ -84,10 +84,12 @@ async def plan_restarts(
     latest: RegisteredWorkflow,
     upcoming: WorkflowDefinition | None = None,
     ending: Collection[Address] = (),
+    replaced_by: Mapping[Address, Address] | None = None,
 ) -> list[RestartPlan]:
     """Plan the move to `latest`, or to `upcoming` if that definition is about to replace it. Raises ChainError.
 
-    `ending` has the schedules that will be closed before the move.
+    `ending` has the schedules that will be closed before the move. `replaced_by` has the successors of closed schedules
+    whose payload was edited.
     """
     chain = payer.chain
     versions = {
@@ -120,8 +122,9 @@ async def plan_restarts(
     pending = [view for view in old if view.status is ExecutionStatus.RUNNING]
     if cancelled:
         pending += await _without_successor(payer, latest, list(versions.values()), cancelled, successors)
+    target = upcoming or latest.definition
     plans = [
-        await _plan(payer, view, versions[view.workflow_id], upcoming or latest.definition, ending)
+        await _plan(payer, view, versions[view.workflow_id], target, ending, replaced_by or {})
         for view in pending
     ]
     plans = [plan for plan in plans if plan.action != "keep" or plan.version.workflow_id != current]
@@ -164,6 +167,7 @@ async def _plan(
     version: RegisteredWorkflow,
     target: WorkflowDefinition,
     ending: Collection[Address],
+    replaced_by: Mapping[Address, Address],
 ) -> RestartPlan:
     def keep(reason: str) -> RestartPlan:
         return RestartPlan(execution, version, "keep", reason=reason)
@@ -184,10 +188,17 @@ async def _plan(
         return keep("it has stopped waiting, and a restart could act twice")
     if schedules is not None and schedule is not None and (initiator in ending or is_closed(schedule.limits)):
         successor = None if initiator in ending else await find_successor(schedules, schedule)
+        if successor is None and initiator in replaced_by:
+            overview = await schedules.get_overview(replaced_by[initiator])
+            successor = overview.schedule if overview.is_active else None
         if successor is not None and starts_by_watching(target):
             view = await schedules.view(successor)
             return RestartPlan(execution, version, "restart", view, is_orphaned=True)
-        reason = "its schedule ends. If that schedule has a successor, the successor watches instead"
+        reason = "its schedule has ended. Another schedule of the workflow starts at its own next occurrence"
+        if initiator in ending and starts_by_watching(target):
+            reason = (
+                "its schedule ends. If that schedule has an active successor, the successor watches instead"
+            )
         return RestartPlan(execution, version, "cancel", schedule, reason, is_orphaned=True)
     if starts_by_watching(target):
         return RestartPlan(execution, version, "restart", schedule)

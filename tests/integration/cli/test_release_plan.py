@@ -174,8 +174,11 @@ async def test_streams_and_watchers_follow_their_schedules_successor(editor: Edi
     for name, schedule in zip(("stream", "keeper"), second.schedules, strict=True):
         assert await editor.running(name) == [(schedule.address, b"", True)]
 
-    third = await editor.publish({"stream": [every(2, b"eth")], "keeper": []})
-    assert await editor.running("stream") == [(third.schedules[0].address, b"eth", True)]
+    third = await editor.publish({"stream": [every(2, b"eth")], "keeper": [every(2, b"eth", "skip")]})
+    for name, schedule in zip(("stream", "keeper"), third.schedules, strict=True):
+        assert await editor.running(name) == [(schedule.address, b"eth", True)]
+
+    await editor.publish({"stream": [every(2, b"eth")], "keeper": []})
     assert await editor.running("keeper") == []
     await roll_back(editor.account, None, None, SwitchOptions(force=True))
     assert any("schedules of keeper were ended" in text for text in editor.notes.texts)
