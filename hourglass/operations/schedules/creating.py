@@ -39,6 +39,7 @@ from hourglass.operations.schedules.funding import (
     find_token_shortfall,
     warn_about_funding,
 )
+from hourglass.operations.schedules.history import read_schedule_history
 from hourglass.operations.schedules.owned import OwnedAccount, is_closed
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.operations.schedules.sponsoring import (
@@ -67,6 +68,8 @@ from hourglass.workflow.starting_event import (
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 POLL_S = 0.5
+CLOCK_MARGIN_S = 600
+"""How far the time from which a first occurrence was counted can be ahead of a lagging endpoint's latest block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -466,8 +469,14 @@ class ScheduleCreator:
                 continue
             found = (await self.account.schedules.view(overview.schedule)).schedule
             first_at = found.first_at if wanted.first_at == 0 else requested.first_at
-            if found == replace(requested, first_at=first_at, runs=found.runs):
-                return overview.schedule
+            if found != replace(requested, first_at=first_at, runs=found.runs):
+                continue
+            if found.first_at > requested.first_at + CLOCK_MARGIN_S:
+                # Its `starts` was removed. A schedule that no publication ends would run beside a new one.
+                history = await read_schedule_history(self.account.schedules, overview.schedule)
+                if history.mark is ScheduleMark.DECLARED:
+                    continue
+            return overview.schedule
         return None
 
     async def _find_event_schedule(

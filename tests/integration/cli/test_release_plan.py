@@ -274,6 +274,15 @@ async def test_an_edit_keeps_the_remaining_runs_unless_it_changes_them_and_reviv
     assert editor.sent == []
 
 
+async def test_removing_a_distant_start_replaces_the_schedule(editor: Editor) -> None:
+    later = 'every("1h", starts=__import__("datetime").datetime.fromisoformat("2100-01-01T00:00Z"))'
+    await editor.publish({"job": [later]})
+    await editor.publish({"job": ['every("1h")']})
+    old, new = await editor.schedules()
+    assert is_closed(old.limits)
+    assert new.next_at <= (await editor.account.chain.head()).timestamp + HOUR_S
+
+
 async def test_waiting_events_start_only_if_they_match_the_new_trigger(editor: Editor) -> None:
     other = TransactionSender(editor.account.chain, editor.anvil.accounts[5])
     await editor.anvil.request("anvil_setCode", str(EMITTER), LOGGER_CODE)
