@@ -18,7 +18,7 @@ from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.locks import Lock, send_refund
 from hourglass.operations.safe_mode import add_caveat, start_later_part
 from hourglass.operations.schedules.account import read_funds, return_deposit
-from hourglass.operations.schedules.owned import OwnedAccount
+from hourglass.operations.schedules.owned import OwnedAccount, is_closed, read_limits
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 
@@ -45,6 +45,10 @@ class FeePlanner:
         running = [account for account in accounts if not account.has_ended]
         for account in running:
             self._add(f"End {account.label}.", partial(close_account, scope.payer, account.address))
+        for account in accounts:
+            if account.has_ended and await self._lacks_closed_mark(account):
+                text = f"Mark {account.label} as closed, so that a later publication replaces it."
+                self._add(text, partial(close_account, scope.payer, account.address))
         await self._plan_cancellations(follows_schedules=bool(running))
         await self._plan_refunds()
         for account in accounts:
@@ -88,6 +92,14 @@ class FeePlanner:
         kept = await self._price(account.address, "the renewal account's deposit", funds)
         self.plan.kept += [replace(money, reason=scope.explain_need(users)) for money in kept]
         return False
+
+    async def _lacks_closed_mark(self, account: OwnedAccount) -> bool:
+        """Return True for an account without runs. That of another workflow must stay deleted."""
+        scope = self.scope
+        if not (scope.closes(account.workflow) if account.workflow else not scope.others):
+            return False
+        limits = await read_limits(scope.payer.chain, account.address)
+        return not limits.runs and not is_closed(limits)
 
     # ── Executions ────────────────────────────────────────────────────────────────────────────────────
 

@@ -64,9 +64,13 @@ class Scope:
             name for name in self.registered if name not in self.names and (owner, name) not in self.others
         ]
 
+    def closes(self, workflow: WorkflowKey) -> bool:
+        """Return True for one of the workflows to close."""
+        return workflow[0] == self.payer.address and workflow[1] in self.names
+
     def includes(self, workflow: WorkflowKey) -> bool:
         """Return True if a workflow's money returns. The last service takes what earlier ones have left."""
-        return not self.others or (workflow[0] == self.payer.address and workflow[1] in self.names)
+        return not self.others or self.closes(workflow)
 
     def explain_need(self, workflows: Collection[WorkflowKey]) -> str:
         """Return why shared money stays for these services."""

@@ -273,6 +273,10 @@ async def test_an_edit_keeps_the_remaining_runs_unless_it_changes_them_and_reviv
     await publish('every("4h", runs=5)')
     assert editor.sent == []
 
+    await run(editor, "schedule", "delete", str((await editor.schedules())[-1].schedule))
+    await close_workflows(editor.account, ["job"])
+    assert await publish('every("4h", runs=5)') == (False, 5)
+
 
 async def test_removing_a_distant_start_replaces_the_schedule(editor: Editor) -> None:
     later = 'every("1h", starts=__import__("datetime").datetime.fromisoformat("2100-01-01T00:00Z"))'
