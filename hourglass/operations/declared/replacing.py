@@ -6,7 +6,7 @@ put on hold, its successor is created, the creator starts the events from before
 A Safe's batch is one transaction, so it needs no hold.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -173,23 +173,32 @@ class ReplacementPlanner:
             )
 
     async def _is_needed_by_policy(self, old: OldSchedule) -> bool:
-        """Return True, with a note, if consumers accept this schedule but not yet those that the project declares."""
+        """Return True, with a note, if consumers accept this schedule but not yet those that the project declares.
+
+        A policy that cannot be read may be such a policy.
+        """
         account, name, address = self.account, old.overview.workflow, old.overview.schedule
         rules = [rule for rule in self.changes.rules if rule.workflow == name]
         successors = [
             rule.schedule for rule in rules if rule.existing or self.creates_all or rule == old.successor
         ]
-        if not successors or not old.overview.is_active or is_held(old.overview.limits):
+        if not successors or not old.overview.is_active:
             return False
+        unread: list[int] = []
         async with find_workflow_policies(
-            account.chain, account.network, account.address, name, account.progress, account.project
+            account.chain, account.network, account.address, name, account.progress, account.project, unread
         ) as policies:
+            if unread:
+                self.plan.notes.append(_describe_unread(old, unread))
+                return True
             for policy in policies:
                 if not await policy.read_one("isStarter", address):
                     continue
                 owner = await policy.read_one("owner")
-                if owner == account.address or all(
-                    [each and await policy.read_one("isStarter", each) for each in successors]
+                if (
+                    owner == account.address
+                    or is_held(old.overview.limits)
+                    or all([each and await policy.read_one("isStarter", each) for each in successors])
                 ):
                     continue
                 self.plan.notes.append(
@@ -349,6 +358,14 @@ class ReplacementPlanner:
             self.plan.dropped.update(streams)
             text = f"Cancel the running streams of {name} that have {describe_payload(old.timing.payload)}."
             self.plan.steps.append(Step(self._chain_id, text, cancel_streams, cancels=True))
+
+
+def _describe_unread(old: OldSchedule, chain_ids: Sequence[int]) -> str:
+    return (
+        f"! Schedule {old.overview.schedule} of {old.overview.workflow} is not ended, because the trust policies on "
+        f"chain {', '.join(map(str, chain_ids))} cannot be read, and may not list its successor. Run this command "
+        "again once they can. Until then, both schedules can start executions."
+    )
 
 
 def _describe_kept(old: OldSchedule) -> str:

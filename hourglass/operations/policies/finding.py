@@ -36,7 +36,12 @@ def consumers_in(definition: WorkflowDefinition) -> list[Consumer]:
 
 @asynccontextmanager
 async def open_policies(
-    payer: Payer, name: str, consumers: Iterable[Consumer], *, is_strict: bool
+    payer: Payer,
+    name: str,
+    consumers: Iterable[Consumer],
+    *,
+    is_strict: bool,
+    unread: list[int] | None = None,
 ) -> AsyncIterator[list[FoundPolicy]]:
     """Yield the policies that `find_policies` finds, each with the payer on its chain."""
     async with find_policies(
@@ -47,6 +52,7 @@ async def open_policies(
         payer.progress,
         is_strict=is_strict,
         project=payer.project,
+        unread=unread,
     ) as policies:
         payers = {payer.chain.chain_id: payer}
         chains = {policy.chain.chain_id: policy.chain for policy in policies}
@@ -66,20 +72,24 @@ async def find_policies(
     *,
     is_strict: bool,
     project: Path | None = None,
+    unread: list[int] | None = None,
 ) -> AsyncIterator[list[TrustPolicy]]:
     """Yield the policies for the workflow `name` that these consumers use, or that its project has deployed.
 
     The project's policies count because pull feeds use them without being named in `deliver_to`.
 
     Raises ChainError. An unreachable destination chain is only a warning without `is_strict`, and on a network without
-    a guard, where no consumer on the source chain can have a policy either.
+    a guard, where no consumer on the source chain can have a policy either. The ID of each chain that is skipped is
+    appended to `unread`.
     """
+    unread = [] if unread is None else unread
     source_id, found = chain.chain_id, list[TrustPolicy]()
     by_chain: dict[int, list[Address]] = {}
     for consumer in consumers:
         by_chain.setdefault(consumer.chain_id or source_id, []).append(consumer.account)
     destinations = {other.chain_id: other for other in network.chains}
     for chain_id in by_chain.keys() - {source_id, *destinations}:
+        unread.append(chain_id)
         progress.note(
             f"! Chain {chain_id} is not in `chains`, so its consumers' trust policies were not checked."
         )
@@ -100,6 +110,7 @@ async def find_policies(
                         " Its trust policies cannot be read. Pass --skip-policies to register anyway."
                     )
                     raise
+                unread.append(chain_id)
                 progress.note(f"! The trust policies on chain {chain_id} were not checked. {error.detail}")
         yield found
 

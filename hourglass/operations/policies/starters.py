@@ -55,12 +55,16 @@ async def find_workflow_policies(
     name: str,
     progress: Progress,
     project: Path | None = None,
+    unread: list[int] | None = None,
 ) -> AsyncIterator[list[TrustPolicy]]:
-    """Yield the project's policies for a workflow, and those of its latest version's consumers, on every chain."""
+    """Yield the project's policies for a workflow, and those of its latest version's consumers, on every chain.
+
+    The ID of each chain that cannot be read is appended to `unread`.
+    """
     workflow = await chain.latest_workflow(creator, name)
     consumers = [] if workflow is None else await _registered_consumers(chain, network, workflow)
     async with find_policies(
-        chain, network, name, consumers, progress, is_strict=False, project=project
+        chain, network, name, consumers, progress, is_strict=False, project=project, unread=unread
     ) as policies:
         yield policies
 

@@ -642,9 +642,14 @@ async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected
         await author.user.ask(*(word for word in command if word != "--force"), "--yes")
     assert author.sent == []
 
-    answer = await author.user.ask(*command, "--yes", "--skip-policies")
+    author.source = SOURCE.replace('every("1d"', 'every("12h"')
+    answer = await author.user.ask(*author.write(2), "--yes", "--skip-policies")
     assert feeds_of(answer) == {31_337: feeds[31_337]}
     assert await author.connected() == (2, feeds)
+    # The unreadable policy may list only the old schedule.
+    old, new = await author.user.ask("schedule", "list")
+    assert (old["state"], new["state"]) == ("running", "running")
+    await author.user.ask("schedule", "delete", old["schedule"])
 
     # A chain for which the project declares nothing is not contacted.
     author.project["feeds"]["Price"]["chains"] = [31_337]
