@@ -11,6 +11,7 @@ from hourglass.operations.closing.outcome import ClosePlan, Money
 from hourglass.operations.declared.plan import Step
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.payer import Payer
+from hourglass.releases.text import quoted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
@@ -40,8 +41,11 @@ async def is_insured(payer: Payer, execution: ExecutionId) -> bool:
     return any([await cover.insured_amount_wei(execution) for cover in await _find_contracts(payer)])
 
 
-async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes) -> None:
-    """Add the steps that close the payer's offers, settle its insurance and withdraw its due. Raises ChainError."""
+async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes, closes: Includes) -> None:
+    """Add the steps that close offers, settle the payer's insurance and withdraw its due. Raises ChainError.
+
+    An offer is a service of its own, so it stays unless `closes` accepts its workflow.
+    """
     chain = payer.chain
 
     async def is_included(workflow_id: WorkflowId) -> bool:
@@ -49,13 +53,9 @@ async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes) -> N
         return version is not None and includes((version.creator, version.definition.name))
 
     for cover in await _find_contracts(payer):
-        offers = [
-            offer.number
-            for offer in await cover.list_offers()
-            if offer.underwriter == payer.address and await is_included(offer.workflow_id)
-        ]
+        offers = await _choose_offers(plan, payer, cover, closes)
         first_step = len(plan.steps)
-        await _plan_settlements(plan, payer, cover, offers, is_included)
+        await _plan_settlements(plan, payer, cover, list(offers), is_included)
         wei = await cover.withdrawable_wei(payer.address)
         wei += sum([(await cover.read_offer(number)).free_wei for number in offers])
         if wei or len(plan.steps) > first_step:
@@ -63,7 +63,27 @@ async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes) -> N
                 f"Withdraw {ETHER.format_amount(wei)} of offers and premiums, and what the settlements release, from "
                 f"the insurance contract {cover.address}."
             )
-            plan.steps.append(Step(chain.chain_id, text, partial(_withdraw, plan, payer, cover, offers)))
+            text += "".join(f" This closes {label}." for label in offers.values())
+            plan.steps.append(
+                Step(chain.chain_id, text, partial(_withdraw, plan, payer, cover, list(offers)))
+            )
+
+
+async def _choose_offers(plan: ClosePlan, payer: Payer, cover: EvmCover, closes: Includes) -> dict[int, str]:
+    """Return the description of each offer to close, by number, and report the payer's other offers as kept."""
+    chosen = {}
+    for offer in await cover.list_offers():
+        if offer.underwriter != payer.address:
+            continue
+        version = await payer.chain.workflow(offer.workflow_id)
+        name = f"0x{offer.workflow_id.hex()}" if version is None else quoted(version.definition.name)
+        label = f"the insurance offer {offer.number} for {name}"
+        if version is not None and closes((version.creator, version.definition.name)):
+            chosen[offer.number] = label
+        elif offer.free_wei:
+            reason = "It is for another workflow. To close all your offers, run `hourglass cover withdraw`."
+            plan.kept.append(Money(payer.chain.chain_id, cover.address, label, offer.free_wei, reason=reason))
+    return chosen
 
 
 async def _plan_settlements(

@@ -293,12 +293,20 @@ async def test_insurance_returns_and_an_insured_execution_is_not_cancelled_befor
 
     author.sent.clear()
     closing = await user.ask(*CLOSE, "--yes", code=5)
+    assert "offer 0 for 'ticker'" in closing["plan"][0]["step"]
     assert (author.sent, total(closing["returned"])) == (["reduce", "withdraw"], ETHER.parse_amount("4.51"))
     assert [row["contract"] for row in closing["pending"]] == [str(cover), str(vault)]
     await wait_until(author, closing["collect at"])
     await user.ask(*CLOSE, "--yes")
     assert author.sent[2:4] == ["settle", "withdraw"]
     assert await ether_in(author, vault, cover) == [0] * 4
+
+    author.source = INSURABLE.replace('Workflow("ticker"', 'Workflow("other"')
+    await author.publish()
+    await user.ask("cover", "offer", "other", "1", "--premium", "2")
+    closing = await user.ask(*CLOSE, "ticker", "--yes")
+    assert [row["what"] for row in closing["kept"]] == ["the insurance offer 1 for 'other'"]
+    assert (closing["plan"], total(closing["kept"])) == ([], ETHER.parse_amount("1"))
 
 
 async def test_a_workflow_without_a_schedule_and_an_unknown_spender_each_keep_the_balance(
