@@ -18,6 +18,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import require_project
 from hourglass.operations.releases.history import read_history
 from hourglass.operations.releases.publishing import load_workflows
+from hourglass.operations.releases.removed import find_removed_workflows
 from hourglass.reasons import Reason
 from hourglass.releases.text import quoted
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -155,13 +156,12 @@ class _Run:
 
 
 async def _find_former(payer: Payer, names: Sequence[str]) -> list[str]:
-    """Return the workflows that were last published under this project's label, and that it no longer has."""
+    """Return the workflows whose latest version is a release of this project, and that it no longer has."""
     if (releases := await open_releases(payer.chain, payer.network.chain)) is None:
         return []
     history = await read_history(releases, payer.address, payer.progress)
     label = history.project_of(names)
-    known = dict.fromkeys(version.definition.name for version in history.versions)
-    return [name for name in known if label and name not in names and history.project_of([name]) == label]
+    return find_removed_workflows(history, names, label) if label else []
 
 
 def _check_names(scope: Scope, is_project: bool) -> None:

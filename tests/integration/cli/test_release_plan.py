@@ -349,11 +349,12 @@ async def test_a_workflow_that_is_started_on_demand_after_its_schedule_keeps_the
     await editor.publish({"job_x": [every(1)]})
     await start_on_demand()
     await editor.publish({"job_x": []})
-    await editor.publish({"job_y": [every(1)]})
+    await editor.publish({"job_y": [every(1)]}, project="job_x")
     assert (await close_workflows(account, ["job_y"], dry_run=True)).kept == ()
     assert any("count as unused" in text and "job_x" in text for text in editor.notes.texts)
     await start_on_demand()
-    (kept,) = (await close_workflows(account, ["job_y"])).kept
+    # The label alone does not make job_x a former workflow of this project.
+    (kept,) = (await close_workflows(account, folder=editor.folder / "project")).kept
     assert "job_x (started within 30 days)" in kept.reason
 
 
