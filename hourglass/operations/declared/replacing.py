@@ -12,6 +12,7 @@ from functools import partial
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.schedule_marks import ScheduleMark
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI, is_held
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.operations.cancelling import cancel_if_running
@@ -27,7 +28,8 @@ from hourglass.operations.declared.triggers import (
     describe_payload,
     find_same,
 )
-from hourglass.operations.policies.starters import find_workflow_policies
+from hourglass.operations.policies.causes import objection_to_starter
+from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.account import ScheduleAccount
@@ -58,6 +60,10 @@ class ReplacementPlanner:
     starts_streams: bool
     """True if other steps start the stream of a new schedule."""
     _ending: list[OldSchedule] = field(default_factory=list)
+    _listed: set[Address] = field(default_factory=set)
+    """The old schedules that one of the creator's own policies lists."""
+    _listings: dict[Address, Step] = field(default_factory=dict)
+    """The step for each existing successor that such a policy does not list yet."""
 
     @property
     def _chain_id(self) -> int:
@@ -126,6 +132,7 @@ class ReplacementPlanner:
         for old in self.changes.ending:
             if old.successor is not None and not self.creates_all:
                 await self._plan_successor(old, old.successor)
+        plan.steps += self._listings.values()
         for old in self._ending:
             if old.successor is not None:
                 await self._plan_transition(old, old.successor)
@@ -148,8 +155,13 @@ class ReplacementPlanner:
                 )
 
     async def _end(self, old: OldSchedule, step: Step) -> None:
-        """Record the schedule to which the watchers move, and apply the step that ends the old schedule."""
+        """End the old schedule once its successor is listed, and record where its watchers move."""
         rule = old.successor
+        # A chain can fail between the plan and the listing.
+        is_listed = old.overview.schedule in self._listed and not is_for_safe()
+        if rule is not None and is_listed and (unread := await self._list(rule)):
+            self.account.progress.note(_describe_unread(old, unread))
+            return
         if rule is not None and await self._moves_watchers(old, rule):
             self.plan.successors[old.overview.schedule] = (await self._find_successor(rule)).schedule
         assert step.apply is not None
@@ -195,10 +207,12 @@ class ReplacementPlanner:
                 if not await policy.read_one("isStarter", address):
                     continue
                 owner = await policy.read_one("owner")
-                if (
-                    owner == account.address
-                    or is_held(old.overview.limits)
-                    or all([each and await policy.read_one("isStarter", each) for each in successors])
+                if owner == account.address:
+                    self._listed.add(address)
+                    await self._plan_listings(old, policy)
+                    continue
+                if is_held(old.overview.limits) or all(
+                    [each and await policy.read_one("isStarter", each) for each in successors]
                 ):
                     continue
                 self.plan.notes.append(
@@ -209,6 +223,27 @@ class ReplacementPlanner:
                 )
                 return True
         return False
+
+    async def _plan_listings(self, old: OldSchedule, policy: TrustPolicy) -> None:
+        """Plan what an earlier run left out, because it was interrupted or could not reach the policy."""
+        for rule in self.changes.rules:
+            is_heir = (
+                rule.workflow == old.overview.workflow if old.successor is None else rule is old.successor
+            )
+            if not is_heir or (address := rule.schedule) is None:
+                continue
+            if await policy.read_one("isStarter", address):
+                continue
+            if not await objection_to_starter(self.account.chain, address):
+                text = f"List the schedule {address} of {rule.workflow} as a starter in your trust policies."
+                self._listings[address] = Step(self._chain_id, text, partial(self._list, rule))
+
+    async def _list(self, rule: Rule) -> list[int]:
+        """List a rule's schedule in the creator's policies. Return the chains whose policies cannot be read."""
+        latest = await self.account.chain.latest_workflow(self.account.address, rule.workflow)
+        assert latest is not None
+        address = rule.schedule or (await self._find_successor(rule)).schedule
+        return await allow_in_policies(self.account, latest, address)
 
     async def _hold(self, schedule: Address) -> None:
         await self._set_gas_price(schedule, HELD_GAS_PRICE_WEI)

@@ -17,13 +17,16 @@ from hourglass.workflow.definition import Consumer, RegisteredWorkflow, Workflow
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
 
-async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter: Address) -> None:
+async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter: Address) -> list[int]:
     """Allow a starter in each policy that the account owns, and report the command for the owners of the others.
 
-    A starter that would bypass the policies is only reported.
+    A starter that would bypass the policies is only reported. Return the chains whose policies cannot be read.
     """
+    unread: list[int] = []
     consumers = await _registered_consumers(payer.chain, payer.network, workflow)
-    async with open_policies(payer, workflow.definition.name, consumers, is_strict=False) as policies:
+    async with open_policies(
+        payer, workflow.definition.name, consumers, is_strict=False, unread=unread
+    ) as policies:
         for found in policies:
             policy = found.policy
             if not await policy.read_one("listsStarters"):
@@ -45,6 +48,7 @@ async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter:
             payer.progress.note(
                 f"! The consumers of policy {policy} reject this schedule's executions until {remedy}."
             )
+    return unread
 
 
 @asynccontextmanager

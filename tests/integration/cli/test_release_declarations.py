@@ -551,6 +551,25 @@ async def test_a_stream_keeps_running_if_its_feeds_would_reject_the_starter_of_i
     assert (moved["execution"], moved["state"]) == (first["started"][0], "replaced")
 
 
+async def test_an_interrupted_edit_lists_the_successor_before_the_old_schedule_ends(author: Author) -> None:
+    author.project["policies"]["Policy"]["list_starters"] = True
+    author.project["feeds"]["Price"]["chains"] = [31_337]
+    await author.publish()
+    author.source, author.stops_after = SOURCE.replace('every("1d"', 'every("12h"'), ("setStarter",)
+    author.write()
+    options = SwitchOptions(force=True, skips_policies=True)
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        with pytest.raises(Interrupted):
+            await publish_project(
+                payer, author.folder, options, mirrors=[author.mirror], isolates_imports=True
+            )
+    await author.user.ask(*author.write(), "--yes", "--skip-policies")
+    assert [each for each in author.sent if each in ("allowStarter", "setLimits")] == [
+        "allowStarter",
+        "setLimits",
+    ]
+
+
 async def test_a_schedule_outlives_its_trigger_until_the_policys_owner_lists_the_successor(
     author: Author,
 ) -> None:
