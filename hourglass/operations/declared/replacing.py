@@ -28,11 +28,12 @@ from hourglass.operations.declared.triggers import (
     describe_payload,
     find_same,
 )
+from hourglass.operations.pay.credit import find_reachable_vaults
 from hourglass.operations.policies.causes import objection_to_starter
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.safe_mode import is_for_safe
-from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.operations.schedules.account import ScheduleAccount, read_funds
 from hourglass.operations.schedules.creating import (
     ScheduleCreator,
     list_own_schedules,
@@ -96,7 +97,7 @@ class ReplacementPlanner:
             if (successor := old.successor) is None or successor.existing is not None:
                 continue
             # A successor that is refused later would leave the old schedule on hold.
-            await self._inherit(old, successor).check(successor.starts)
+            await (await self._inherit(old, successor)).check(successor.starts)
             address = old.overview.schedule
             # The hold also lets a later run find the successor, so a paused schedule gets one too.
             if not is_held(old.overview.limits) and not is_for_safe():
@@ -262,8 +263,8 @@ class ReplacementPlanner:
     def _default_gas_price_wei(self) -> int:
         return parse_sponsored_limits(self.account.network).max_gas_price_wei
 
-    def _inherit(self, old: OldSchedule, rule: Rule) -> ScheduleCreator:
-        """Return a creator of schedules with the old schedule's limits and deposit."""
+    async def _inherit(self, old: OldSchedule, rule: Rule) -> ScheduleCreator:
+        """Return a creator of schedules with the old schedule's limits, and its deposit including refunds."""
         overview, account = old.overview, self.account
         assert overview.limits is not None
         limits = replace(overview.limits, runs=UNLIMITED_RUNS)
@@ -272,11 +273,14 @@ class ReplacementPlanner:
             limits = replace(limits, max_gas_price_wei=wei)
         if overview.sponsor is not None and (old.timing is None) != (rule.timing is None):
             limits = replace(limits, per_day_wei=parse_sponsored_limits(account.network).per_day_wei)
-        deposit_wei = overview.balance_wei if overview.sponsor is None else 0
+        deposit_wei = 0
+        if overview.sponsor is None:
+            funds = await read_funds(account.chain, await find_reachable_vaults(account), overview.schedule)
+            deposit_wei = funds.get(None, 0)
         return ScheduleCreator(account, account.address, rule.workflow, limits, deposit_wei, is_declared=True)
 
     async def _plan_successor(self, old: OldSchedule, rule: Rule) -> None:
-        account, address, creator = self.account, old.overview.schedule, self._inherit(old, rule)
+        account, address, creator = self.account, old.overview.schedule, await self._inherit(old, rule)
         vault = await find_sponsoring_vault(account.chain, account.address, address)
 
         version, wei = self.versions[rule.workflow], creator.deposit_wei

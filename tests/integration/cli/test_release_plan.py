@@ -31,6 +31,8 @@ from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartO
 from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.closing.service import close_workflows
 from hourglass.operations.declared.plan import describe_limits
+from hourglass.operations.pay.credit import find_vaults
+from hourglass.operations.pay.locks import find_locks, send_refund
 from hourglass.operations.releases.rollback import roll_back
 from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
@@ -316,6 +318,20 @@ async def test_a_default_limit_that_follows_the_gas_price_needs_one_consent(edit
     assert schedule.limits.per_day_wei > 2 * ETHER // DEFAULT_DEPOSIT_DAYS
     shown = describe_limits(schedule.limits.per_day_wei, schedule.limits.max_gas_price_wei)
     assert (len(confirmations), sum(shown in text for text in editor.notes.texts)) == (1, 1)
+
+
+async def test_a_successors_equal_deposit_includes_the_old_schedules_refunds(editor: Editor) -> None:
+    account, editor.funding = editor.account, "none"
+    old = (await editor.publish({"job": [every(1)]}, deposit="2")).schedules[0].address
+    await account.send_owner_call(old, "startNow")
+    await account.cancel_executions(old)
+    (vault,) = await find_vaults(account.chain)
+    for lock in await find_locks([vault], [old]):
+        await send_refund(account, lock)
+    balance, credit = await account.chain.balance(old), await vault.credit(None, old)
+    assert credit > 0
+    await editor.publish({"job": [every(2)]})
+    assert [each.balance_wei for each in await editor.schedules()] == [0, balance + credit]
 
 
 async def test_a_trigger_keeps_one_schedule(editor: Editor) -> None:
