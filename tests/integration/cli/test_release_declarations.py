@@ -668,7 +668,7 @@ async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected
     # The unreadable policy may list only the old schedule.
     old, new = await author.user.ask("schedule", "list")
     assert (old["state"], new["state"]) == ("running", "running")
-    await author.user.ask("schedule", "delete", old["schedule"])
+    assert (await author.user.run("schedule", "delete", old["schedule"])).exit_code == 0
 
     # A chain for which the project declares nothing is not contacted.
     author.project["feeds"]["Price"]["chains"] = [31_337]
