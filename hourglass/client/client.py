@@ -605,14 +605,14 @@ class Client(ReleaseMethods, ServiceMethods):
                 print(health.problems[0].detail)
             ```
         """
+        from hourglass.operations.project.outlines import count_triggers
         from hourglass.operations.services.monitor import ServiceMonitor, declare_service
 
         address = Address.parse(creator) if creator else self._connection.required_sender.account.address
         if isinstance(workflow, str):
-            service = DeclaredService(workflow, expects_schedule=True)
+            service = DeclaredService(workflow, triggers=1)
         else:
-            has_triggers = bool(workflow.schedules or workflow.awaited or workflow.awaited_results)
-            service = declare_service(workflow.compile(), has_triggers)
+            service = declare_service(workflow.compile(), count_triggers(workflow))
         network = self._settings.model_copy(update={"aggregators": tuple(self._sources.aggregators)})
         async with AsyncExitStack() as stack:
             (health,) = await ServiceMonitor(

@@ -89,6 +89,14 @@ class Author:
         )
 
 
+def create_distant_schedule(shell, workflow):
+    """Create a schedule that starts nothing during a test, so that only a simulation can find its faults."""
+    (row,) = shell.ask(
+        "schedule", "create", workflow, "--every", "0 0 29 2 *", "--input", "other", "--deposit", "1"
+    )
+    return row["schedule"]
+
+
 def create_project(folder, template, *edits):
     assert run("new", "service", "--template", template, cwd=folder).returncode == 0
     project = folder / "service"
@@ -146,6 +154,11 @@ async def test_status_names_each_way_in_which_a_keeper_breaks_and_sees_it_recove
         author.do("fees", "deposit", "0.005")
         await author.expect("The balance is low", "at_risk", "schedule_runs_dry")
         author.do("fees", "deposit", "1")
+
+        later = create_distant_schedule(shell, "service")
+        health = await author.expect("The consumer pins another payload", "unhealthy", "consumer_failed")
+        assert "OtherPayload" in health["problems"][0]["detail"]
+        author.do("schedule", "delete", later)
 
         author.do("admin", "pause", "--yes")
         await author.expect("The state machine is paused", "unhealthy", "paused")
@@ -234,7 +247,7 @@ async def test_status_sees_a_busy_services_remote_failures_and_its_missing_consu
         await eventually(
             lambda: len(shell.ask("status", "--state", "completed")) > 14, "more results than are read"
         )
-        health = await author.expect("", "healthy")
+        await author.expect("", "unknown", "delivery_unpaid")
         first = min(
             datetime.fromisoformat(row["started"]).timestamp() for row in shell.ask("status", "--limit", "99")
         )
@@ -253,3 +266,45 @@ async def test_status_sees_a_busy_services_remote_failures_and_its_missing_consu
         elsewhere.shell.file("hourglass.yaml", "workflows: [workflow.py]\n")
         elsewhere.shell.file("workflow.py", code)
         await elsewhere.expect("A declared consumer is not connected", "unhealthy", "service_stopped")
+
+
+TICKER = """
+from hourglass import Context, Workflow
+
+ticker = Workflow("ticker", operator_set=1, threshold="66.67%")
+ticker.every("2s")
+
+
+@ticker.immediate(timeout=60)
+async def price(ctx: Context) -> int:
+    return 100 + await ctx.chain.balance("{source}")
+"""
+
+
+async def test_status_asks_the_consumer_itself_about_starters_and_reads(tmp_path: Path) -> None:
+    source = "0x" + "71" * 20
+    (tmp_path / "workflow.py").write_text(TICKER.format(source=source), "utf-8")
+    (tmp_path / "hourglass.yaml").write_text(
+        "policies: {Policy: {workflow: ticker, list_starters: true}}\n"
+        "feeds: {Price: {policy: Policy, decimals: 0, max_change: 10%/1h}}\n",
+        "utf-8",
+    )
+    with local_network(tmp_path, operators=1, options=("--block-time", "0.5")) as shell:
+        author = Author(shell)
+
+        async def has_delivered():
+            return (await author.expect("", "healthy"))["last_effect"]
+
+        feed = (await eventually(has_delivered, "a price"))["description"].split()[-1]
+        policy = (
+            "0x" + author.rpc("eth_call", {"to": feed, "data": "0x" + keccak(b"policy()")[:4].hex()})[-40:]
+        )
+
+        author.rpc("anvil_setBalance", source, hex(900))
+        await author.expect("A crash has halted the feed", "unhealthy", "feed_halted")
+        author.rpc("anvil_setBalance", source, "0x0")
+        await author.expect("", "healthy")
+
+        later = create_distant_schedule(shell, "ticker")
+        author.do("policy", "allow-starter", policy, later, "--remove")
+        await author.expect("The policy does not list a schedule", "unhealthy", "start_unauthorized")

@@ -58,7 +58,7 @@ class Status:
 
     async def read(self):
         health = await self.reader.read_health(
-            ACCOUNT.address, declare_service(self.world.author.workflow.compile(), True)
+            ACCOUNT.address, declare_service(self.world.author.workflow.compile(), 1)
         )
         if not self.readings or codes_of(health) != codes_of(self.readings[-1][1]):
             self.world.log(

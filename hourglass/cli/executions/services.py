@@ -93,7 +93,7 @@ async def _open_monitor(context: Context, workflow: str | None, creator: str | N
     services = [] if project is None else list_declared_services(project, network)
     if workflow is not None:
         # Somebody who asks about a service by name expects it to run.
-        services = [each for each in services if each.name == workflow] or [DeclaredService(workflow, True)]
+        services = [each for each in services if each.name == workflow] or [DeclaredService(workflow, 1)]
     stack = await context.enter_resource(AsyncExitStack())
     return ServiceMonitor(stack, network, services, parse_address_argument(creator) if creator else None)
 

@@ -22,7 +22,8 @@ class DeclaredService(NamedTuple):
     """A workflow's name, and what its author's project says about it."""
 
     name: str
-    expects_schedule: bool = False
+    triggers: int = 0
+    """The number of schedules that should be active."""
     receivers: frozenset[tuple[str | None, int | None]] = frozenset()
     """The phase's name and the chain ID of each consumer and feed. None means any phase, and the source chain."""
 
@@ -103,6 +104,8 @@ class Receiver:
     feed: FeedFacts | None = None
     is_on_source: bool = True
     needs_confirmations: bool = False
+    is_paid: bool = True
+    """False for a consumer on a destination chain that no gas deposit covers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,8 +136,8 @@ class ServiceFacts:
     name: str
     creator: Address | None
     now: int = 0
-    expects_schedule: bool = False
-    """True if the author's project declares a trigger."""
+    declared_triggers: int = 0
+    """The number of triggers in the author's project."""
     missing_receivers: tuple[str, ...] = ()
     """A phrase for each consumer or feed that the project declares, and the latest version lacks."""
     latest: RegisteredWorkflow | None = None

@@ -70,7 +70,7 @@ class ServiceReader:
         return judge_service(survey.facts), activity
 
     async def _survey(self, creator: Address, service: DeclaredService) -> "_Survey":
-        facts = ServiceFacts(name=service.name, creator=creator, expects_schedule=service.expects_schedule)
+        facts = ServiceFacts(name=service.name, creator=creator, declared_triggers=service.triggers)
         survey = _Survey(self.sources, self._logs, self._runs, creator, facts)
         with survey.noting_failure("The chain"):
             await survey.run()
@@ -115,7 +115,7 @@ class _Survey:
         self.facts = replace(self.facts, now=(await chain.head()).timestamp, latest=latest)
         if latest is None:
             return
-        if sources.schedules is None and self.facts.expects_schedule:
+        if sources.schedules is None and self.facts.declared_triggers:
             self._note("The network file has no `chain.schedules`, so the schedules could not be read.")
         if sources.deliveries is None:
             self._note("The network file has no `chain.deliveries`, so the consumers could not be read.")
@@ -211,6 +211,7 @@ class _Survey:
             self.starts,
             self.facts.runs,
             self.payloads,
+            [each.schedule for each in self.facts.triggers],
             self.runs,
             self.window,
         )

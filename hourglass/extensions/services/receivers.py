@@ -11,8 +11,10 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import decode_feed_value
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.reimbursement import evaluate_terms
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
+from hourglass.extensions.services.probes import probe_delivery, probe_read
 from hourglass.extensions.services.runs import RunReader, Start, thin_out
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
@@ -39,6 +41,7 @@ class ReceiverReader:
     runs: Sequence[Run]
     payloads: Sequence[bytes]
     """The payloads whose results are judged separately."""
+    schedules: Sequence[ScheduleOverview]
     reader: RunReader
     window_of_source: Window
 
@@ -88,6 +91,14 @@ class ReceiverReader:
         if is_trusted is False:
             detail = f"The policy {policy} of {where} does not admit version {self.latest.version}."
             yield Obstacle(Reason.VERSION_NOT_TRUSTED, detail)
+        probes = [await probe_read(window, receiver)]
+        probes += [
+            await probe_delivery(window, self.deliveries, self.latest, receiver, each)
+            for each in self.schedules
+            if each.is_active
+        ]
+        for obstacle in filter(None, probes):
+            yield obstacle
         uses_deposit = receiver.feed is not None or not self._is_source
         if uses_deposit and (
             refusal := await self._gas_refusal(receiver.address if receiver.feed else self.deliveries)
@@ -119,7 +130,10 @@ class ReceiverReader:
 
     async def _add_deliveries(self, receiver: Receiver, consumer: Consumer) -> Receiver:
         logs = await self.delivered_logs(receiver)
-        receiver = replace(receiver, needs_confirmations=not self._is_source and bool(consumer.confirmations))
+        if not self._is_source:
+            deposits = await GasDeposits.of_sponsor(self.window.chain, self.latest.creator)
+            is_paid = bool((await deposits.target(self.latest.creator, self.deliveries)).max_gas)
+            receiver = replace(receiver, needs_confirmations=bool(consumer.confirmations), is_paid=is_paid)
         if logs:
             execution, index = logs[-1].topics[1], PhaseIndex(int.from_bytes(logs[-1].topics[2]))
             run = next((run for run in self.runs if run.state.execution_id == execution), None)

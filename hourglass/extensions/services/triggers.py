@@ -5,7 +5,12 @@ from dataclasses import replace
 
 from hourglass.chain.authorization import Authorization
 from hourglass.extensions.schedules.contracts.overviews import apply_funding, share_balances
-from hourglass.extensions.schedules.contracts.port import Occurrence, ScheduleOverview, StartRejection
+from hourglass.extensions.schedules.contracts.port import (
+    Occurrence,
+    ScheduleOverview,
+    Schedules,
+    StartRejection,
+)
 from hourglass.extensions.schedules.contracts.status import PossibleStart
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.extensions.services.facts import Run, Trigger
@@ -34,7 +39,15 @@ async def read_schedules(sources: ServiceSources, creator: Address, name: str) -
     refined = [
         apply_funding(each, await schedules.read_funding(each)) for each in (*own, *others[:MAX_SCHEDULES])
     ]
-    return share_balances(refined)[: len(own)]
+    return [await _add_payload(schedules, each) for each in share_balances(refined)[: len(own)]]
+
+
+async def _add_payload(schedules: Schedules, overview: ScheduleOverview) -> ScheduleOverview:
+    """Complete a timer's terms, because the contract's overview omits the payload."""
+    if not overview.is_active or (usage := overview.usage) is None or usage.timing is None:
+        return overview
+    timing = replace(usage.timing, payload=(await schedules.timing(overview.schedule)).payload)
+    return replace(overview, usage=replace(usage, timing=timing))
 
 
 async def read_trigger(

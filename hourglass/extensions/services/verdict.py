@@ -44,6 +44,7 @@ EVIDENCE_S = 300
 SHORT_NOTICE_S = 6 * 3_600
 """The notice of a table's expiry on a chain whose tables have no known interval."""
 PUBLISH_ADVICE = "Run `hourglass release publish` again, which completes an interrupted publication."
+STARTER_ADVICE = "The owner of its policy must list the schedule, with `hourglass policy allow-starter`."
 HARMLESS = frozenset({Reason.OPERATOR_ABSENT, Reason.KEYS_DROPPED})
 """The problems of a stream that leave it working. The AVS's own alerts cover them."""
 PARTIAL = frozenset({Reason.KEY_STALE})
@@ -133,13 +134,15 @@ def _judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[Servic
     for trigger in facts.triggers:
         if trigger.schedule.is_active:
             yield from _judge_trigger(facts, trigger, state)
-    if any(trigger.schedule.is_active for trigger in facts.triggers):
+    active = sum(trigger.schedule.is_active for trigger in facts.triggers)
+    if active >= max(1, facts.declared_triggers):
         return
     if paused := next((each.schedule for each in facts.triggers if each.schedule.is_paused), None):
         status = describe_schedule(paused, facts.now)
         yield _problem(state, Reason.SERVICE_STOPPED, status.sentence, status.advice)
-    elif facts.expects_schedule and not facts.unread:
-        detail = "No schedule on the chain starts it."
+    elif facts.declared_triggers and not facts.unread:
+        partial = f"Only {active} of its {facts.declared_triggers} triggers have a schedule on the chain."
+        detail = partial if active else "No schedule on the chain starts it."
         yield _problem(state, Reason.SERVICE_STOPPED, detail)
 
 
@@ -377,7 +380,17 @@ def _judge_nodes(
 def _judge_receiver(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProblem]:
     subject = f"{receiver.address} on chain {receiver.chain_id}"
     for obstacle in receiver.obstacles:
-        yield _problem(UNHEALTHY, obstacle.reason, obstacle.detail)
+        yield _problem(
+            UNHEALTHY,
+            obstacle.reason,
+            obstacle.detail,
+            STARTER_ADVICE if obstacle.reason is Reason.START_UNAUTHORIZED else "",
+        )
+    if not receiver.is_paid and receiver.last_effect is None:
+        detail = f"No gas deposit pays for deliveries to {subject}, and no aggregator has made one lately."
+        yield _problem(
+            UNKNOWN, Reason.DELIVERY_UNPAID, detail, "Declare the chain in `funding.chains`, and publish."
+        )
     if (missing := receiver.undelivered) is not None:
         execution = "0x" + missing.execution.hex()
         overdue_at = missing.completed_at + GRACE_S + FINALITY_S * receiver.needs_confirmations
@@ -388,6 +401,8 @@ def _judge_receiver(facts: ServiceFacts, receiver: Receiver) -> Iterator[Service
             detail = f"The result of {format_time(missing.completed_at)} was not delivered to {subject}."
             yield _problem(UNHEALTHY, Reason.DELIVERY_OVERDUE, detail, _why(execution))
     if (feed := receiver.feed) is None:
+        return
+    if any(obstacle.reason in (Reason.FEED_HALTED, Reason.FEED_OVERDUE) for obstacle in receiver.obstacles):
         return
     if feed.is_halted:
         detail = f"The feed {subject} is halted by a value beyond its bounds, so its reads revert."

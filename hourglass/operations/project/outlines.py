@@ -31,6 +31,8 @@ class Outline:
     """The payloads of its schedules, or None if an event or another workflow's result is the payload."""
     deliveries: Mapping[str, tuple[int, ...]]
     """The phases that deliver to each of the project's contracts, by the contract's name."""
+    triggers: int = 0
+    """The number of its different triggers."""
 
     @classmethod
     def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
@@ -47,7 +49,12 @@ class Outline:
                 deliveries[name] = (*deliveries.get(name, ()), index)
         is_open = workflow.awaited or workflow.awaited_results
         payloads = None if is_open else frozenset(schedule.payload for schedule in workflow.schedules)
-        return cls(definition, payloads, deliveries)
+        return cls(definition, payloads, deliveries, count_triggers(workflow))
+
+
+def count_triggers(workflow: Workflow) -> int:
+    """Return the number of schedules that a workflow's declarations need."""
+    return len({*workflow.schedules, *workflow.awaited, *workflow.awaited_results})
 
 
 @dataclass(slots=True)

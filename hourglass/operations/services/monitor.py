@@ -24,14 +24,14 @@ from hourglass.workflow.identifiers import Address
 CREATOR_ADVICE = "Pass --creator with the address of the account or Safe that publishes the service."
 
 
-def declare_service(definition: WorkflowDefinition, has_triggers: bool) -> DeclaredService:
+def declare_service(definition: WorkflowDefinition, triggers: int) -> DeclaredService:
     """Return the service of a workflow that was compiled from its code."""
     receivers = frozenset(
         (phase.name, consumer.chain_id)
         for phase in definition.phases
         for consumer in filter(None, (phase.consumer, *phase.remote_consumers))
     )
-    return DeclaredService(definition.name, has_triggers, receivers)
+    return DeclaredService(definition.name, triggers, receivers)
 
 
 def list_declared_services(folder: Path, network: NetworkConfig) -> list[DeclaredService]:
@@ -39,7 +39,7 @@ def list_declared_services(folder: Path, network: NetworkConfig) -> list[Declare
     project, services = load_project(folder), []
     every_chain = (network.chain.chain_id, *(each.chain_id for each in network.chains))
     for outline in Outlines(folder).of_project():
-        service = declare_service(outline.definition, outline.payloads is None or bool(outline.payloads))
+        service = declare_service(outline.definition, outline.triggers)
         feeds = [
             feed for feed in project.feeds.values() if project.policies[feed.policy].workflow == service.name
         ]

@@ -1,0 +1,105 @@
+"""Asks a receiver itself whether it would take the next result, and serve it to its readers.
+
+Copying a contract's conditions would miss some of them, and whatever an author's own contract overrides. The probes run
+the contract's code instead, and count the errors that no result could avoid.
+"""
+
+from collections.abc import Awaitable
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.catalogue import decode_bundled_error
+from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.consumer_errors import error_text
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.services.facts import Obstacle, Receiver
+from hourglass.extensions.services.sources import Window
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+
+DELIVERY_ERRORS = {
+    "InitiatorNotTrusted": Reason.START_UNAUTHORIZED,
+    **dict.fromkeys(
+        ("NotDeliveries", "OtherWorkflow", "OtherPhase", "OtherPayload", "OtherMeaning"),
+        Reason.CONSUMER_FAILED,
+    ),
+}
+"""The errors with which a consumer rejects every result of a schedule."""
+READ_ERRORS = {"FeedHalted": Reason.FEED_HALTED, "AnswerStale": Reason.FEED_OVERDUE}
+LATEST_NUMBER = 2**64 - 1
+EVENT_PAYLOAD = b"an event"
+
+
+async def probe_delivery(
+    window: Window,
+    deliveries: Address,
+    version: RegisteredWorkflow,
+    receiver: Receiver,
+    schedule: ScheduleOverview,
+) -> Obstacle | None:
+    """Simulate the delivery of an empty result of the schedule's next execution. Raises ChainError."""
+    timing, now = schedule.usage and schedule.usage.timing, window.head.timestamp
+    payload = timing.payload if timing else EVENT_PAYLOAD
+    subject = f"{receiver.address} on chain {receiver.chain_id} rejects what the schedule {schedule.schedule} starts"
+    if receiver.feed is not None:
+        return await _probe_stream(window, version, receiver, schedule.schedule, payload, subject)
+    workflow = version.workflow_id, version.creator, version.definition.name, version.version
+    result = (
+        bytes(WORD_BYTES),
+        LATEST_NUMBER,
+        *workflow,
+        schedule.schedule,
+        now,
+        receiver.phase,
+        now,
+        payload,
+        b"",
+    )
+    call = CallContract(receiver.address, load_contract("GuardedFixedCall").encode_call("onResult", result))
+    return await _explain_revert(window.chain.estimate_gas(call, deliveries), DELIVERY_ERRORS, subject)
+
+
+async def _probe_stream(
+    window: Window,
+    version: RegisteredWorkflow,
+    receiver: Receiver,
+    initiator: Address,
+    payload: bytes,
+    subject: str,
+) -> Obstacle | None:
+    """Ask the feed's policy, because an update cannot be simulated without a certificate."""
+    if await window.view("GuardedStreamFeed", receiver.address, "payloadHash") not in (None, keccak(payload)):
+        return Obstacle(Reason.CONSUMER_FAILED, f"{subject}: it accepts another payload.")
+    if (policy := await window.view("GuardedStreamFeed", receiver.address, "policy")) is None:
+        return None
+    data = load_contract("TrustPolicy").encode_call(
+        "requireTrustedExecution", version.definition_hash, initiator
+    )
+    return await _explain_revert(window.chain.call_latest(policy, data), DELIVERY_ERRORS, subject)
+
+
+async def probe_read(window: Window, receiver: Receiver) -> Obstacle | None:
+    """Read a price as a feed's users do. A feed that halts still accepts the delivery. Raises ChainError."""
+    read = window.chain.call_latest(
+        receiver.address, load_contract("GuardedPriceFeed").encode_call("latestRoundData")
+    )
+    return await _explain_revert(
+        read, READ_ERRORS, f"Reads of {receiver.address} on chain {receiver.chain_id} revert"
+    )
+
+
+async def _explain_revert(
+    call: Awaitable[object], reasons: dict[str, Reason], subject: str
+) -> Obstacle | None:
+    try:
+        await call
+    except RevertedError as error:
+        # A view's error has the raw data, and an estimate's error is already decoded.
+        name, _ = decode_bundled_error(error.data) or (error.error_name, ())
+        if name in reasons:
+            return Obstacle(
+                reasons[name], f"{subject}: {error_text(error.data) if error.data else error.detail}"
+            )
+    return None
