@@ -52,7 +52,7 @@ class StatusApiNode(MonitoredNode, Protocol):
         """Return an execution's status as JSON-compatible data, with `phases` as an asynchronous iterator."""
         ...
 
-    def progress(self, executions: Collection[ExecutionId]) -> Progress:
+    async def progress(self, executions: Collection[ExecutionId]) -> Progress:
         """Return the progress of these executions' open phases."""
         ...
 
@@ -100,7 +100,7 @@ async def serve_status(
             await streams.take_turn()
         if len(texts := request.query.getall("execution", ())) > MAX_PROGRESS_EXECUTIONS:
             raise web.HTTPBadRequest(text=f"Too many executions: name at most {MAX_PROGRESS_EXECUTIONS}.")
-        return web.json_response(node.progress(set(map(parse_execution_id, texts))))
+        return web.json_response(await node.progress(set(map(parse_execution_id, texts))))
 
     guarded = reject_dns_rebinding if console is None else console.protect_data_handler
     routes = [

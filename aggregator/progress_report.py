@@ -1,4 +1,4 @@
-"""Builds the response of `GET /progress` from the node's open sessions. It makes no RPC request."""
+"""Builds the response of `GET /progress` from the node's open sessions."""
 
 import asyncio
 from collections import Counter
@@ -19,6 +19,7 @@ from aggregator.stream_report import stream_statuses
 from aggregator.streams import Streams
 from aggregator.work.phases import PhaseWork
 from hourglass.chain.port import Block
+from hourglass.errors import ChainError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProblem, PhaseProgress, Progress
 from hourglass.records.stream_health import describe_problems
@@ -31,6 +32,7 @@ def build_progress(
     streams: Streams,
     executions: Collection[ExecutionId],
     head: Block | None,
+    sending_error: ChainError | None,
 ) -> Progress:
     """Report the open phases of these executions. A stream that a renewal has replaced is left out."""
     drivers = [
@@ -43,7 +45,10 @@ def build_progress(
         for driver in drivers
         if not (driver.session.terms.phase.is_stream or driver.session.terms.is_speculative)
     ]
-    return {"chain_time": None if head is None else head.timestamp, "phases": reports}
+    progress: Progress = {"chain_time": None if head is None else head.timestamp, "phases": reports}
+    if sending_error is not None:
+        progress["cannot_send"] = {"reason": sending_error.reason.code, "detail": sending_error.detail}
+    return progress
 
 
 def _describe_stream(status: StreamStatus) -> PhaseProgress:

@@ -40,8 +40,9 @@ from aggregator.table_outlook import TableOutlook
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
+from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.port import Block
-from hourglass.errors import HourglassError
+from hourglass.errors import ChainError, HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import OTHER_LABEL
 from hourglass.reasons import Reason, reason_by_code
@@ -66,6 +67,7 @@ class NodeParts(Protocol):
     answers: ResponseRouter
     accusations: EvidenceStore
     cover: GasCover | None
+    sending_error: CachedRead[ChainError | None]
     extensions: Sequence[Extension]
     main_tasks: tuple[asyncio.Task[None], ...]
 
@@ -140,10 +142,10 @@ class NodeReport:
                 failing.setdefault(execution_id, set()).add(PhaseIndex(stream["phase"]))
         return failing
 
-    def progress(self, executions: Collection[ExecutionId]) -> Progress:
+    async def progress(self, executions: Collection[ExecutionId]) -> Progress:
         """Return the response body of `GET /progress`."""
-        node = self.node
-        return build_progress(node.phases, node.source, node.streams, executions, node.head)
+        node, error = self.node, await self.node.sending_error.read()
+        return build_progress(node.phases, node.source, node.streams, executions, node.head, error)
 
     def warnings(self) -> list[HourglassError]:
         """Return the problems that need attention, although the node is ready."""

@@ -14,6 +14,7 @@ from aggregator.metrics import MonitoredAttempt
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import StreamStatus
 from hourglass.chain.port import Block
+from hourglass.records.progress import Progress
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import (
@@ -51,6 +52,10 @@ class ConsoleNode(Protocol):
 
     def streams(self) -> Sequence[StreamStatus]:
         """Return the status of each running stream, most urgent first."""
+        ...
+
+    async def progress(self, executions: Collection[ExecutionId]) -> Progress:
+        """Return the response body of `GET /progress`."""
         ...
 
     def failing_quorums(

@@ -3,7 +3,7 @@
 Ticks and refusals are off-chain. The report is unsigned, so it can mislead a reader but never causes a transaction.
 """
 
-from typing import Annotated
+from typing import Annotated, NotRequired
 
 from pydantic import Field, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
@@ -37,6 +37,8 @@ class Progress(TypedDict):
     chain_time: int | None
     """The timestamp of the latest block that the aggregator has read, or None while it starts."""
     phases: list[PhaseProgress]
+    cannot_send: NotRequired[PhaseProblem]
+    """Present if the aggregator's balance, budget or fee limit would not pay for a result."""
 
 
 def parse_progress(response: object) -> Progress | None:

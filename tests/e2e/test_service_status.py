@@ -21,6 +21,7 @@ from webhook_receiver import TOKEN, open_pager
 from hourglass.client import Client, ServiceState
 from hourglass.common.keccak import keccak
 from hourglass.extensions.services.verdict import GRACE_S
+from hourglass.monitoring.status_client import fetch_status
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(10 * TIMEOUT_S)]
 
@@ -159,6 +160,13 @@ async def test_status_names_each_way_in_which_a_keeper_breaks_and_sees_it_recove
         health = await author.expect("The consumer pins another payload", "unhealthy", "consumer_failed")
         assert "OtherPayload" in health["problems"][0]["detail"]
         author.do("schedule", "delete", later)
+
+        (url,) = author.settings["aggregators"]
+        aggregator = (await asyncio.to_thread(fetch_status, url))["aggregator"]
+        balance = author.rpc("eth_getBalance", aggregator, "latest")
+        author.rpc("anvil_setBalance", aggregator, "0x0")
+        await author.expect("The aggregator has no ether", "unhealthy", "insufficient_funds")
+        author.rpc("anvil_setBalance", aggregator, balance)
 
         author.do("admin", "pause", "--yes")
         await author.expect("The state machine is paused", "unhealthy", "paused")

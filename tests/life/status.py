@@ -85,7 +85,7 @@ class Status:
         ]
 
     async def _read_progress(self, executions):
-        return [each.node.report.progress(executions) for each in self.world.aggregators if each.node]
+        return [await each.node.report.progress(executions) for each in self.world.aggregators if each.node]
 
     async def _read_presence(self, version):
         world = self.world
@@ -155,4 +155,6 @@ def codes_of(health):
 
 def may_explain(cause, problem):
     """An obstacle explains any problem. Other causes explain only a risk."""
+    if problem.reason is Reason.FEE_TOO_LOW:
+        return cause is oracle.GAS_ABOVE_CAP
     return cause.is_obstacle or (problem.state is ServiceState.AT_RISK and cause in oracle.RISKS)

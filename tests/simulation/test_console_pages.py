@@ -225,7 +225,7 @@ def test_the_first_page_has_the_verdict_and_the_words_of_the_status_command() ->
         chain = run.node.source.chain
 
         async def read_progress(executions):
-            return [run.node.report.progress(executions)]
+            return [await run.node.report.progress(executions)]
 
         sources = await open_memory_sources(
             chain, partial(MemorySchedules(chain).list_served_schedules, False), read_progress

@@ -6,7 +6,6 @@ from pathlib import Path
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import ConsoleSection
 from aggregator.extension import Extension, NodeCore
-from aggregator.progress_report import build_progress
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.activity import DayActivity
 from hourglass.extensions.services.console_listing import ServiceKey, list_services
@@ -70,8 +69,7 @@ class ServicesExtension(Extension):
         return self._served_schedules()
 
     async def _read_progress(self, executions: Sequence[ExecutionId]) -> Sequence[Progress]:
-        core, head = self._core, None if self._data is None else self._data.node.head
-        return [build_progress(core.phases, core.source, core.streams, executions, head)]
+        return [] if self._data is None else [await self._data.node.progress(executions)]
 
 
 def _choose_card(key: ServiceKey, reading: Reading | None, has_new_failure: bool) -> ServiceCard:

@@ -164,6 +164,6 @@ def separate_payloads(schedules: Iterable[ScheduleOverview], runs: Sequence[Run]
     events = [
         run.state.payload
         for run in runs
-        if run.state.initiator in for_events and now - run.started_at < EVENT_NOTICE_S
+        if run.state.initiator in for_events and now - run.changed_at < EVENT_NOTICE_S
     ]
     return list(dict.fromkeys((*timed, *events)))

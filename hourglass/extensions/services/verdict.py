@@ -47,8 +47,8 @@ PUBLISH_ADVICE = "Run `hourglass release publish` again, which completes an inte
 STARTER_ADVICE = "The owner of its policy must list the schedule, with `hourglass policy allow-starter`."
 HARMLESS = frozenset({Reason.OPERATOR_ABSENT, Reason.KEYS_DROPPED})
 """The problems of a stream that leave it working. The AVS's own alerts cover them."""
-PARTIAL = frozenset({Reason.KEY_STALE})
-"""The problems that leave the rest of a stream working."""
+LESSER = {Reason.KEY_STALE: AT_RISK, Reason.NO_VALUES: UNKNOWN}
+"""A stale key leaves the rest of a stream working, and a stream without keys may be a closed market."""
 
 
 def judge_service(facts: ServiceFacts) -> ServiceHealth:
@@ -95,7 +95,7 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     is_idle = not (_running(facts) or any(trigger.schedule.is_active for trigger in facts.triggers))
     results = [end.at for run in facts.runs for end in run.completions.values()]
     if not is_idle:
-        problems += _judge_nodes(facts, is_checking, max(results, default=0), start_state)
+        problems += _judge_nodes(facts, is_checking, max(results, default=0))
     problems = sorted(dict.fromkeys(problems), key=lambda problem: problem.state.rank)
     return ServiceHealth(
         facts.name,
@@ -277,7 +277,7 @@ def _judge_open_phases(open_phases: Sequence[tuple[Run, PhaseProgress]]) -> Iter
         for reason, problem in reasons:
             if reason not in HARMLESS:
                 detail = " ".join((f"Phase {definition.name!r}: {problem['detail']}", *absences))
-                yield _problem(AT_RISK if reason in PARTIAL else UNHEALTHY, reason, detail, _why(run.label))
+                yield _problem(LESSER.get(reason, UNHEALTHY), reason, detail, _why(run.label))
 
 
 def _judge_outcomes(
@@ -340,12 +340,20 @@ def _newer(facts: ServiceFacts, run: Run) -> Sequence[Run]:
     return facts.runs[: facts.runs.index(run)]
 
 
-def _judge_nodes(
-    facts: ServiceFacts, is_checking: bool, last_result: int, start_state: ServiceState
-) -> Iterator[ServiceProblem]:
+def _judge_nodes(facts: ServiceFacts, is_checking: bool, last_result: int) -> Iterator[ServiceProblem]:
     if facts.presence is not None and facts.presence.has_quorum is False:
         advice = "`hourglass release status` lists the operators that are not ready."
-        yield _problem(start_state, Reason.OPERATOR_ABSENT, facts.presence.detail, advice)
+        yield _problem(
+            AT_RISK if is_checking else UNHEALTHY, Reason.OPERATOR_ABSENT, facts.presence.detail, advice
+        )
+    # An aggregator without funds still collects ticks.
+    refusals = [report.get("cannot_send") for report in _current_reports(facts)]
+    if refusals and all(refusals) and (refusal := refusals[0]):
+        reason = reason_by_code(refusal["reason"]) or Reason.INSUFFICIENT_FUNDS
+        detail = f"No aggregator that responds can send a transaction. {refusal['detail']}"
+        yield _problem(
+            UNHEALTHY, reason, detail, "Ask the AVS to fund its aggregators, or to raise their limits."
+        )
     if is_checking:
         return
     is_streaming, is_recent = any(map(_has_open_stream, facts.runs)), facts.now - last_result <= EVIDENCE_S

@@ -1,7 +1,7 @@
 """Turns verdicts on services into the alerts and webhook notifications that nodes use."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from prometheus_client.metrics_core import GaugeMetricFamily
 
@@ -53,12 +53,20 @@ class ServiceAlerts:
     )
     _metrics: MetricHistory = field(default_factory=MetricHistory)
     _known: dict[str, ServiceHealth] = field(default_factory=dict)
-    """Each service's latest verdict that was not unknown. A failed read neither resolves an alert nor delays it."""
+    """Each service's latest verdict, unless that had a gap and was better. A failed read resolves no alert."""
 
     def evaluate(self, verdicts: Sequence[ServiceHealth], now: float) -> None:
         """Update the alerts. The first verdicts fire at once, because nothing shows how long they have held."""
-        unknown = [health for health in verdicts if health.state is ServiceState.UNKNOWN]
-        self._known |= {health.name: health for health in verdicts if health not in unknown}
+        unknown = []
+        for health in verdicts:
+            gaps = tuple(problem for problem in health.problems if problem.state is ServiceState.UNKNOWN)
+            known = self._known.get(health.name)
+            unknown += [replace(health, problems=gaps)] if gaps else []
+            if not gaps or (
+                health.state is not ServiceState.UNKNOWN
+                and (known is None or health.state.rank <= known.state.rank)
+            ):
+                self._known[health.name] = health
         ailing = [health for health in self._known.values() if health.state.needs_attention]
         earlier = () if self._metrics.now else (now - max(rule.after_s for rule in RULES.values()),)
         critical, at_risk, unreadable = self.groups

@@ -110,6 +110,7 @@ WATCHING = run_of(1, PhaseStatus.ACTIVE)
 DONE = run_of(2, PhaseStatus.COMPLETED, PhaseStatus.COMPLETED, status=ExecutionStatus.COMPLETED)
 ACTION_FAILED = run_of(3, PhaseStatus.COMPLETED, PhaseStatus.TIMED_OUT, status=ExecutionStatus.FAILED)
 STREAM_FAILED = run_of(4, PhaseStatus.TIMED_OUT, status=ExecutionStatus.FAILED)
+POOR = {"cannot_send": {"reason": "insufficient_funds", "detail": "It has 0 ether."}}
 NO_PHASES = {"chain_time": NOW, "phases": []}
 HEALTHY = ServiceFacts(
     name="keeper",
@@ -161,6 +162,14 @@ CASES = {
         "unhealthy",
         "operator_absent",
     ),
+    "operators offline and no aggregator": (
+        {"reports": (), "presence": OperatorPresence(False, "None.")},
+        "unhealthy",
+        "operator_absent",
+    ),
+    "the only aggregator cannot pay": ({"reports": (report() | POOR,)}, "unhealthy", "insufficient_funds"),
+    "another aggregator can pay": ({"reports": (report() | POOR, report())}, "healthy", None),
+    "closed market": ({"reports": (report(Reason.NO_VALUES),)}, "unknown", "no_values"),
     "one operator absent": ({"reports": (report(Reason.OPERATOR_ABSENT),)}, "healthy", None),
     "stalled": ({"reports": (report(Reason.STREAM_STALLED),)}, "unhealthy", "stream_stalled"),
     "stalled on one aggregator": ({"reports": (report(Reason.STREAM_STALLED), report())}, "healthy", None),
@@ -410,6 +419,17 @@ def test_a_service_that_alternates_between_bad_states_raises_an_alert_that_stays
         for each in notices(alerts, changes, NOW + 60 * minute)
     ]
     assert sent == [(name, "firing")]
+
+
+def test_a_standing_risk_does_not_let_a_silent_aggregator_resolve_the_critical_alert():
+    alerts, low = ServiceAlerts(), {"triggers": trigger(lasts_until=NOW)}
+    timeline = [low | {"reports": (report(Reason.STREAM_STALLED),)}, *[low | {"reports": ()}] * 10]
+    sent = [
+        each
+        for minute, changes in enumerate(timeline)
+        for each in notices(alerts, changes, NOW + 60 * minute)
+    ]
+    assert sent == [("HourglassServiceUnhealthy", "firing"), ("HourglassServiceUnknown", "firing")]
 
 
 @pytest.mark.parametrize("state", [state for state in ServiceState if state.needs_attention])
