@@ -54,14 +54,6 @@ class AccountBalance:
             problem.detail = f"{sender.account.address} has {problem.detail}"
             raise problem
 
-    async def find_sending_error(self, costs: CachedRead[GasCosts]) -> ChainError | None:
-        """Return the error of `check_funds`, or None."""
-        try:
-            await self.check_funds(costs)
-        except ChainError as error:
-            return error
-        return None
-
     async def check_allowlisted(self) -> None:
         """Raise ChainError if the account is missing from the state machine's aggregator allowlist.
 

@@ -66,7 +66,6 @@ from hourglass.chain.port import Block, Chain
 from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.errors import ChainError
 from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
@@ -151,7 +150,7 @@ async def run(
             ALLOWLIST_CHECK_TTL_S,
             lambda: node.turns.allowlist,
         )
-        readiness = Readiness(
+        readiness = node.readiness = Readiness(
             node.not_ready_reason, (*dependencies.checks, funds_check, allowlist_check), report.warnings
         )
         names = {} if config.console is None else config.console.names
@@ -301,9 +300,6 @@ def _build_node(
         accusations=accusations,
         conflicts=conflicts,
         cover=cover,
-        sending_error=CachedRead(
-            partial(AccountBalance(chain, sender).find_sending_error, costs), GAS_COST_TTL_S
-        ),
         jobs=jobs,
         extensions=extensions,
         stopping=stopping,
@@ -331,9 +327,8 @@ class AggregatorNode:
     """All background jobs: the built-in jobs, followed by the extensions' jobs."""
     extensions: Sequence[Extension]
     stopping: asyncio.Event
-    sending_error: CachedRead[ChainError | None]
-    """Why the node's account could not pay for a result. It is read only on request."""
     cover: GasCover | None = None
+    readiness: Readiness | None = field(default=None, init=False)
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     streams_port: int | None = field(default=None, init=False)

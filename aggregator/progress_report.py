@@ -19,7 +19,7 @@ from aggregator.stream_report import stream_statuses
 from aggregator.streams import Streams
 from aggregator.work.phases import PhaseWork
 from hourglass.chain.port import Block
-from hourglass.errors import ChainError
+from hourglass.errors import HourglassError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProblem, PhaseProgress, Progress
 from hourglass.records.stream_health import describe_problems
@@ -32,7 +32,7 @@ def build_progress(
     streams: Streams,
     executions: Collection[ExecutionId],
     head: Block | None,
-    sending_error: ChainError | None,
+    obstacle: HourglassError | None,
 ) -> Progress:
     """Report the open phases of these executions. A stream that a renewal has replaced is left out."""
     drivers = [
@@ -46,8 +46,8 @@ def build_progress(
         if not (driver.session.terms.phase.is_stream or driver.session.terms.is_speculative)
     ]
     progress: Progress = {"chain_time": None if head is None else head.timestamp, "phases": reports}
-    if sending_error is not None:
-        progress["cannot_send"] = {"reason": sending_error.reason.code, "detail": sending_error.detail}
+    if obstacle is not None:
+        progress["obstacle"] = {"reason": obstacle.reason.code, "detail": obstacle.reason.summary}
     return progress
 
 

@@ -40,11 +40,11 @@ from aggregator.table_outlook import TableOutlook
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
-from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.port import Block
-from hourglass.errors import ChainError, HourglassError
+from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import OTHER_LABEL
+from hourglass.monitoring.readiness import Readiness
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import Progress
 from hourglass.records.stream_health import STOPPED_REASONS
@@ -67,7 +67,7 @@ class NodeParts(Protocol):
     answers: ResponseRouter
     accusations: EvidenceStore
     cover: GasCover | None
-    sending_error: CachedRead[ChainError | None]
+    readiness: Readiness | None
     extensions: Sequence[Extension]
     main_tasks: tuple[asyncio.Task[None], ...]
 
@@ -144,7 +144,9 @@ class NodeReport:
 
     async def progress(self, executions: Collection[ExecutionId]) -> Progress:
         """Return the response body of `GET /progress`."""
-        node, error = self.node, await self.node.sending_error.read()
+        node = self.node
+        failures = {} if node.readiness is None else await node.readiness.run_checks()
+        error = next(filter(None, map(failures.get, ("bus", "account", "listed"))), None)
         return build_progress(node.phases, node.source, node.streams, executions, node.head, error)
 
     def warnings(self) -> list[HourglassError]:

@@ -37,8 +37,8 @@ class Progress(TypedDict):
     chain_time: int | None
     """The timestamp of the latest block that the aggregator has read, or None while it starts."""
     phases: list[PhaseProgress]
-    cannot_send: NotRequired[PhaseProblem]
-    """Present if the aggregator's balance, budget or fee limit would not pay for a result."""
+    obstacle: NotRequired[PhaseProblem]
+    """Present if the aggregator lacks the bus, is not allowlisted, or could not pay for a result."""
 
 
 def parse_progress(response: object) -> Progress | None:

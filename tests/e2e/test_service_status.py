@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import shutil
 import signal
 import subprocess
 from contextlib import contextmanager
@@ -228,6 +229,15 @@ async def test_status_follows_an_oracles_feeds_and_money_on_two_chains(tmp_path:
         assert health["funds"] is None
         author.do("gas", "withdraw")
         await author.expect("The gas deposit is empty", "unhealthy", "feed_unpaid")
+
+        # Traders update the markets' feed themselves, so no phase names it.
+        author.do("workflow", "register", "markets.py")
+        markets = Author(replace(shell, folder=shutil.copytree(project, tmp_path / "markets", symlinks=True)))
+        markets.shell.file(
+            "hourglass.yaml", (project / "hourglass.yaml").read_text("utf-8") + "workflows: [markets.py]\n"
+        )
+        author.do("guardian", "stop")
+        await markets.expect("", "unhealthy", "guard_stopped")
 
 
 MARKETS = """

@@ -26,6 +26,8 @@ class DeclaredService(NamedTuple):
     """The number of schedules that should be active."""
     receivers: frozenset[tuple[str | None, int | None]] = frozenset()
     """The phase's name and the chain ID of each consumer and feed. None means any phase, and the source chain."""
+    contracts: frozenset[tuple[int, Address]] = frozenset()
+    """The chain ID and address of the project's contracts, which may be feeds that their readers update."""
 
 
 class Obstacle(NamedTuple):
@@ -103,6 +105,8 @@ class Receiver:
     undelivered: Undelivered | None = None
     feed: FeedFacts | None = None
     is_on_source: bool = True
+    is_pulled: bool = False
+    """True for a feed that no aggregator updates, because its readers submit the values."""
     needs_confirmations: bool = False
     is_paid: bool = True
     """False for a consumer on a destination chain that no gas deposit covers."""

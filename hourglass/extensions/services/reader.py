@@ -71,10 +71,10 @@ class ServiceReader:
 
     async def _survey(self, creator: Address, service: DeclaredService) -> "_Survey":
         facts = ServiceFacts(name=service.name, creator=creator, declared_triggers=service.triggers)
-        survey = _Survey(self.sources, self._logs, self._runs, creator, facts)
+        survey = _Survey(self.sources, self._logs, self._runs, creator, service, facts)
         with survey.noting_failure("The chain"):
             await survey.run()
-            survey.compare_receivers(service)
+            survey.compare_receivers()
         return survey
 
 
@@ -86,6 +86,7 @@ class _Survey:
     logs: dict[ChainId, RecentLogs]
     runs: RunReader
     creator: Address
+    service: DeclaredService
     facts: ServiceFacts
     window: Window | None = None
     starts: Sequence[Start] = ()
@@ -195,8 +196,10 @@ class _Survey:
             (PhaseIndex(int.from_bytes(log.topics[2])), ChainId(int.from_bytes(log.topics[3])))
             for log in logs
         }
+        pulled = {chain_id for chain_id, _ in self.service.contracts}.intersection(self.sources.destinations)
         return sorted(
-            {slot[1] for slot in sorted(slots) if await reports.get_consumer(latest.workflow_id, *slot)}
+            {*map(ChainId, pulled)}
+            | {slot[1] for slot in sorted(slots) if await reports.get_consumer(latest.workflow_id, *slot)}
         )
 
     async def _read_chain(
@@ -215,10 +218,12 @@ class _Survey:
             self.runs,
             self.window,
         )
-        receivers = await reader.read_all()
+        receivers = await reader.read_all(
+            address for chain_id, address in self.service.contracts if chain_id == window.chain.chain_id
+        )
         self.readers.append((reader, receivers))
         self.facts = replace(self.facts, receivers=(*self.facts.receivers, *receivers))
-        feeds = [receiver.address for receiver in receivers if receiver.feed]
+        feeds = [receiver.address for receiver in receivers if receiver.feed and not receiver.is_pulled]
         is_used = feeds or window.chain is not self.sources.chain
         funds = await read_gas_funds(window, self.creator, feeds) if is_used else None
         return [funds] if funds else []
@@ -244,17 +249,20 @@ class _Survey:
                 uses.append(TableUse(f"{receiver.address} on chain {chain.chain_id}", table, limits))
         return uses
 
-    def compare_receivers(self, service: DeclaredService) -> None:
+    def compare_receivers(self) -> None:
         """Note the declared consumers and feeds that the chains lack, as after an interrupted publication."""
         latest, source = self.facts.latest, self.sources.chain.chain_id
         if latest is None or self.facts.searched_since is None or self.sources.deliveries is None:
             return
         names = [phase.name for phase in latest.definition.phases]
         present = {
-            (name, each.chain_id) for each in self.facts.receivers for name in (names[each.phase], None)
+            (name, each.chain_id)
+            for each in self.facts.receivers
+            if not each.is_pulled
+            for name in (names[each.phase], None)
         }
         declared = {
-            (name, chain_id or source) for name, chain_id in service.receivers if name in (None, *names)
+            (name, chain_id or source) for name, chain_id in self.service.receivers if name in (None, *names)
         }
         if self.sources.reports is None and any(chain_id != source for _, chain_id in declared):
             self._note(

@@ -1,12 +1,13 @@
 """Reads a service's consumers and feeds on one chain: their last effect, and what would reject the next one."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.port import ChainLog
 from hourglass.chain.report_finality import last_final_block
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import decode_feed_value
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
@@ -49,8 +50,8 @@ class ReceiverReader:
     def _is_source(self) -> bool:
         return self.window.chain.chain_id == self.sources.chain.chain_id
 
-    async def read_all(self) -> list[Receiver]:
-        """Return the receiver of each phase that has one on this chain."""
+    async def read_all(self, contracts: Iterable[Address]) -> list[Receiver]:
+        """Return the receiver of each phase that has one on this chain, and the stream's feeds among `contracts`."""
         receivers = []
         for index, phase in enumerate(self.latest.definition.phases):
             if (consumer := await self._consumer_of(self.latest, PhaseIndex(index))) is not None:
@@ -63,10 +64,33 @@ class ReceiverReader:
                 receiver = await (
                     self._add_feed(receiver) if phase.is_stream else self._add_deliveries(receiver, consumer)
                 )
-                receivers.append(
-                    replace(receiver, obstacles=tuple([each async for each in self._obstacles(receiver)]))
-                )
-        return receivers
+                receivers.append(receiver)
+        for address in sorted(set(contracts).difference(each.address for each in receivers)):
+            receivers += filter(None, [await self._as_pulled_feed(address)])
+        return [
+            replace(receiver, obstacles=tuple([each async for each in self._obstacles(receiver)]))
+            for receiver in receivers
+        ]
+
+    async def _as_pulled_feed(self, address: Address) -> Receiver | None:
+        window, definition = self.window, self.latest.definition
+        if await window.view(FEED, address, "workflowNameHash") != keccak(definition.name.encode()):
+            return None
+        index, creator = [
+            await window.view(FEED, address, view) for view in ("phaseIndex", "workflowCreator")
+        ]
+        if (
+            creator != self.latest.creator
+            or index not in range(len(definition.phases))
+            or not definition.phases[index].is_stream
+        ):
+            return None
+        receiver = Receiver(
+            window.chain.chain_id, address, index, is_on_source=self._is_source, is_pulled=True
+        )
+        read = await self._add_feed(receiver)
+        assert read.feed is not None
+        return replace(read, feed=FeedFacts(0, read.feed.is_halted))
 
     async def _consumer_of(self, version: RegisteredWorkflow, index: PhaseIndex) -> Consumer | None:
         deliveries, reports = self.sources.deliveries, self.sources.reports
@@ -91,7 +115,8 @@ class ReceiverReader:
         if is_trusted is False:
             detail = f"The policy {policy} of {where} does not admit version {self.latest.version}."
             yield Obstacle(Reason.VERSION_NOT_TRUSTED, detail)
-        probes = [await probe_read(window, receiver)]
+        # A pulled feed is stale whenever nobody has needed it.
+        probes = [] if receiver.is_pulled else [await probe_read(window, receiver)]
         probes += [
             await probe_delivery(window, self.deliveries, self.latest, receiver, each)
             for each in self.schedules
@@ -99,7 +124,7 @@ class ReceiverReader:
         ]
         for obstacle in filter(None, probes):
             yield obstacle
-        uses_deposit = receiver.feed is not None or not self._is_source
+        uses_deposit = not receiver.is_pulled and (receiver.feed is not None or not self._is_source)
         if uses_deposit and (
             refusal := await self._gas_refusal(receiver.address if receiver.feed else self.deliveries)
         ):

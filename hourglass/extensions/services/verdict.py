@@ -228,7 +228,9 @@ def _judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
 
 
 def _current_reports(facts: ServiceFacts) -> list[Progress]:
-    return [report for report in facts.reports if facts.now - (report["chain_time"] or 0) <= GRACE_S]
+    """Return the reports of the aggregators that follow the chain, and if possible only of those that can work."""
+    current = [report for report in facts.reports if facts.now - (report["chain_time"] or 0) <= GRACE_S]
+    return [report for report in current if "obstacle" not in report] or current
 
 
 def _is_checking(phase: PhaseProgress) -> bool:
@@ -297,8 +299,9 @@ def _judge_outcomes(
             )
             if index in settled or is_cancelled or not is_recorded:
                 continue
-            if run.state.is_resolved(index):
-                settled.add(index)
+            if status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
+                # A fallback's earlier failure no longer matters once its primary phase has worked.
+                settled.update(run.version.definition.fallback_chain(index))
             elif status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED) and phase.fallback is None:
                 is_idle_watch = watches_present(definition) and not definition.is_stream
                 # A stream's later execution is judged by its own ticks.
@@ -309,7 +312,12 @@ def _judge_outcomes(
                     settled.add(index)
                     outcome = "timed out" if status is PhaseStatus.TIMED_OUT else "could not start"
                     detail = f"Phase {definition.name!r} {outcome} in execution {run.label}, and has not worked since."
-                    yield _problem(UNHEALTHY, Reason.QUORUM_NOT_REACHED, detail, _why(run.label))
+                    # With `on_failure="continue"`, later phases may still act without this one.
+                    has_effect = index == len(run.version.definition.phases) - 1 or any(
+                        each.phase == index for each in facts.receivers
+                    )
+                    state = AT_RISK if phase.given_up and not has_effect else UNHEALTHY
+                    yield _problem(state, Reason.QUORUM_NOT_REACHED, detail, _why(run.label))
 
 
 def _only_payload(
@@ -326,11 +334,15 @@ def _judge_unreported(
 ) -> Iterator[ServiceProblem]:
     """Yield the phases that have long been open, although no aggregator that responds works on them."""
     reported = {(run.label, phase["phase"]) for run, phase in open_phases}
+    streams = {
+        (run.state.payload, run.version.definition.phases[phase["phase"]].name) for run, phase in open_phases
+    }
     for run in _running(facts) if _current_reports(facts) else ():
         for index in run.state.open_phases:
             definition, started = run.version.definition.phases[index], run.state.phase(index).started
             is_old = started is not None and facts.now - (started.deadline - definition.timeout_s) > GRACE_S
-            if is_old and not definition.is_stream and (run.label, index) not in reported:
+            is_covered = definition.is_stream and (run.state.payload, definition.name) in streams
+            if is_old and not is_covered and (run.label, index) not in reported:
                 detail = f"No aggregator reports on phase {definition.name!r}, which is open."
                 yield _problem(UNKNOWN, Reason.HEALTH_UNKNOWN, detail, _why(run.label))
                 return
@@ -347,13 +359,11 @@ def _judge_nodes(facts: ServiceFacts, is_checking: bool, last_result: int) -> It
             AT_RISK if is_checking else UNHEALTHY, Reason.OPERATOR_ABSENT, facts.presence.detail, advice
         )
     # An aggregator without funds still collects ticks.
-    refusals = [report.get("cannot_send") for report in _current_reports(facts)]
-    if refusals and all(refusals) and (refusal := refusals[0]):
-        reason = reason_by_code(refusal["reason"]) or Reason.INSUFFICIENT_FUNDS
-        detail = f"No aggregator that responds can send a transaction. {refusal['detail']}"
-        yield _problem(
-            UNHEALTHY, reason, detail, "Ask the AVS to fund its aggregators, or to raise their limits."
-        )
+    obstacles = [report.get("obstacle") for report in _current_reports(facts)]
+    if obstacles and (obstacle := obstacles[0]):
+        reason = reason_by_code(obstacle["reason"]) or Reason.HEALTH_UNKNOWN
+        detail = f"No aggregator that responds can work. {obstacle['detail']}"
+        yield _problem(UNHEALTHY, reason, detail, "Report this to the AVS's team.")
     if is_checking:
         return
     is_streaming, is_recent = any(map(_has_open_stream, facts.runs)), facts.now - last_result <= EVIDENCE_S
@@ -427,7 +437,11 @@ def _last_effect(
     facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]]
 ) -> ServiceEffect | None:
     effects = [receiver.last_effect for receiver in facts.receivers if receiver.last_effect is not None]
-    if facts.receivers or facts.missing_receivers or facts.searched_since is None:
+    if (
+        any(not each.is_pulled for each in facts.receivers)
+        or facts.missing_receivers
+        or facts.searched_since is None
+    ):
         return max(effects, key=lambda effect: effect.at, default=None)
     for run in facts.runs:
         if run.state.status is ExecutionStatus.COMPLETED and run.completions:

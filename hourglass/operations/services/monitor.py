@@ -17,6 +17,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.services.sources import open_service_reader
+from hourglass.project.contract_addresses import read_addresses
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
@@ -38,6 +39,13 @@ def list_declared_services(folder: Path, network: NetworkConfig) -> list[Declare
     """Return the project's workflows. Their files are executed. Raises ConfigError or DefinitionError."""
     project, services = load_project(folder), []
     every_chain = (network.chain.chain_id, *(each.chain_id for each in network.chains))
+    names = {*project.contracts, *project.destination_contracts}
+    contracts = frozenset(
+        (chain_id, address)
+        for chain_id in every_chain
+        for name, address in read_addresses(folder, chain_id).items()
+        if name in names
+    )
     for outline in Outlines(folder).of_project():
         service = declare_service(outline.definition, outline.triggers)
         feeds = [
@@ -49,7 +57,7 @@ def list_declared_services(folder: Path, network: NetworkConfig) -> list[Declare
             for chain_id in feed.chains or every_chain
             if chain_id in every_chain
         }
-        services.append(service._replace(receivers=service.receivers | slots))
+        services.append(service._replace(receivers=service.receivers | slots, contracts=contracts))
     return services
 
 

@@ -87,6 +87,11 @@ def run_of(
     )
 
 
+def giving_up(run, index):
+    phases = {**run.state.phases, index: replace(run.state.phases[index], given_up=True)}
+    return replace(run, state=replace(run.state, phases=phases))
+
+
 def with_payload(run, payload):
     return replace(run, state=replace(run.state, payload=payload))
 
@@ -110,7 +115,7 @@ WATCHING = run_of(1, PhaseStatus.ACTIVE)
 DONE = run_of(2, PhaseStatus.COMPLETED, PhaseStatus.COMPLETED, status=ExecutionStatus.COMPLETED)
 ACTION_FAILED = run_of(3, PhaseStatus.COMPLETED, PhaseStatus.TIMED_OUT, status=ExecutionStatus.FAILED)
 STREAM_FAILED = run_of(4, PhaseStatus.TIMED_OUT, status=ExecutionStatus.FAILED)
-POOR = {"cannot_send": {"reason": "insufficient_funds", "detail": "It has 0 ether."}}
+POOR = {"obstacle": {"reason": "insufficient_funds", "detail": "It has 0 ether."}}
 NO_PHASES = {"chain_time": NOW, "phases": []}
 HEALTHY = ServiceFacts(
     name="keeper",
@@ -169,6 +174,34 @@ CASES = {
     ),
     "the only aggregator cannot pay": ({"reports": (report() | POOR,)}, "unhealthy", "insufficient_funds"),
     "another aggregator can pay": ({"reports": (report() | POOR, report())}, "healthy", None),
+    "the aggregator that can pay is stalled": (
+        {"reports": (report() | POOR, report(Reason.STREAM_STALLED))},
+        "unhealthy",
+        "stream_stalled",
+    ),
+    "another payload's stream is not reported": (
+        {"runs": (WATCHING, with_payload(run_of(6, PhaseStatus.ACTIVE, deadline=NOW + 60), b"A"))},
+        "unknown",
+        "health_unknown",
+    ),
+    "the action was given up": (
+        {"runs": (WATCHING, giving_up(ACTION_FAILED, 1), DONE)},
+        "unhealthy",
+        "quorum_not_reached",
+    ),
+    "an earlier phase was given up": (
+        WAITING
+        | {
+            "runs": (
+                giving_up(
+                    run_of(7, PhaseStatus.TIMED_OUT, PhaseStatus.COMPLETED, status=ExecutionStatus.COMPLETED),
+                    0,
+                ),
+            )
+        },
+        "at_risk",
+        "quorum_not_reached",
+    ),
     "closed market": ({"reports": (report(Reason.NO_VALUES),)}, "unknown", "no_values"),
     "one operator absent": ({"reports": (report(Reason.OPERATOR_ABSENT),)}, "healthy", None),
     "stalled": ({"reports": (report(Reason.STREAM_STALLED),)}, "unhealthy", "stream_stalled"),
