@@ -21,7 +21,7 @@ from webhook_receiver import TOKEN, open_pager
 
 from hourglass.client import Client, ServiceState
 from hourglass.common.keccak import keccak
-from hourglass.extensions.services.verdict import GRACE_S
+from hourglass.extensions.services.rules.common import GRACE_S
 from hourglass.monitoring.status_client import fetch_status
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(10 * TIMEOUT_S)]
@@ -293,9 +293,11 @@ ticker = Workflow("ticker", operator_set=1, threshold="66.67%")
 ticker.every("2s")
 
 
-@ticker.immediate(timeout=60)
+@ticker.immediate(timeout=600)
 async def price(ctx: Context) -> int:
-    return 100 + await ctx.chain.balance("{source}")
+    if (move := await ctx.chain.balance("{source}")) == 1:
+        raise RuntimeError("the source is down")
+    return 100 + move
 """
 
 
@@ -326,3 +328,17 @@ async def test_status_asks_the_consumer_itself_about_starters_and_reads(tmp_path
         later = create_distant_schedule(shell, "ticker")
         author.do("policy", "allow-starter", policy, later, "--remove")
         await author.expect("The policy does not list a schedule", "unhealthy", "start_unauthorized")
+        author.do("schedule", "delete", later)
+
+        author.rpc("anvil_setBalance", source, "0x1")
+        await eventually(
+            lambda: "handler_failed" in shell.run("why", *running(shell)).stdout, "a waiting execution"
+        )
+        author.do("guardian", "stop")
+        author.do("guardian", "resume")
+        health = await author.expect("An execution began before the stop", "unhealthy", "guard_stopped")
+        assert "will reject the result of execution" in json.dumps(health["problems"])
+
+
+def running(shell):
+    return [row["execution"] for row in shell.ask("status", "--state", "running")]

@@ -115,6 +115,8 @@ class ReceiverReader:
         if is_trusted is False:
             detail = f"The policy {policy} of {where} does not admit version {self.latest.version}."
             yield Obstacle(Reason.VERSION_NOT_TRUSTED, detail)
+        if receiver.feed is None and (obstacle := await self._find_doomed_run(receiver, guard, policy)):
+            yield obstacle
         # A pulled feed is stale whenever nobody has needed it.
         probes = [] if receiver.is_pulled else [await probe_read(window, receiver)]
         probes += [
@@ -130,6 +132,44 @@ class ReceiverReader:
         ):
             reason = Reason.FEED_UNPAID if receiver.feed else Reason.DELIVERY_UNPAID
             yield Obstacle(reason, f"Nothing pays for the next call to {where}. {refusal}")
+
+    async def _find_doomed_run(
+        self, receiver: Receiver, guard: Address | None, policy: Address | None
+    ) -> Obstacle | None:
+        """Return an obstacle if the consumer is certain to reject the result that a running execution still owes."""
+        window = self.window
+        waiting = [
+            run
+            for run in self.runs
+            if run.state.open_phases
+            and receiver.phase not in run.completions
+            and await self._is_receiver_of(run, receiver)
+        ]
+        if not waiting:
+            return None
+        resumed_at = (guard and await window.view("Guard", guard, "resumedAt")) or 0
+        not_before = await window.view("GuardedFixedCall", receiver.address, "notBefore") or 0
+        for run in waiting:
+            subject = f"{receiver.address} on chain {receiver.chain_id} will reject the result of execution {run.label}"
+            if run.started_at <= resumed_at:
+                return Obstacle(
+                    Reason.GUARD_STOPPED, f"{subject}, which started before the guard was resumed."
+                )
+            if run.started_at < not_before:
+                return Obstacle(
+                    Reason.CONSUMER_FAILED, f"{subject}, because it ignores executions that started so early."
+                )
+            is_old = policy and run.version != self.latest
+            if (
+                policy
+                and is_old
+                and await window.view("TrustPolicy", policy, "isTrusted", run.version.definition_hash)
+                is False
+            ):
+                return Obstacle(
+                    Reason.VERSION_NOT_TRUSTED, f"{subject}, because its policy has retired that version."
+                )
+        return None
 
     async def _gas_refusal(self, target: Address) -> str:
         """Return why the author's gas deposit would not pay. Without a deposit, an aggregator may pay by agreement."""
@@ -204,7 +244,11 @@ class ReceiverReader:
             for start in starts
             if start.execution in chosen
         ]
-        results = [run for run in runs if await self._has_result_for(run, receiver)]
+        results = [
+            run
+            for run in runs
+            if receiver.phase in run.completions and await self._is_receiver_of(run, receiver)
+        ]
         if not results or (latest := await self._examine(results[0], receiver)) is None:
             return None
         oldest = results[-1].completions[receiver.phase]
@@ -215,9 +259,7 @@ class ReceiverReader:
         )
         return replace(latest, completed_at=oldest.at, awaits_finality=oldest.block > final)
 
-    async def _has_result_for(self, run: Run, receiver: Receiver) -> bool:
-        if receiver.phase not in run.completions:
-            return False
+    async def _is_receiver_of(self, run: Run, receiver: Receiver) -> bool:
         consumer = (
             None if run.version == self.latest else await self._consumer_of(run.version, receiver.phase)
         )

@@ -136,6 +136,21 @@ WAITING = {"runs": (DONE,), "reports": (NO_PHASES,)}
 """The changes for a service between two executions."""
 
 
+STREAMS = WorkflowDefinition("keeper", (streaming(timeout_s=DAY + 120),))
+STREAMING = {
+    "latest": replace(VERSION, definition=STREAMS),
+    "runs": (),
+    "receivers": (),
+    "reports": (NO_PHASES,),
+}
+
+
+def daily(next_at):
+    return trigger(
+        next_at=next_at, usage=replace(OVERVIEW.usage, timing=Schedule(when="1d", cron=None, interval_s=DAY))
+    )
+
+
 def undelivered(age, **changes):
     return (replace(RECEIVER, undelivered=Undelivered(bytes(32), NOW - age, **changes)),)
 
@@ -201,6 +216,17 @@ CASES = {
         },
         "at_risk",
         "quorum_not_reached",
+    ),
+    "no stream until tomorrow": (STREAMING | {"triggers": daily(NOW + HOUR)}, "unhealthy", "service_stopped"),
+    "a stream is about to start": (STREAMING | {"triggers": daily(NOW + 60)}, "healthy", None),
+    "a stream begins next month": (STREAMING | {"triggers": daily(NOW + 30 * DAY)}, "healthy", None),
+    "only the earlier version ticks": (
+        {
+            "runs": (run_of(8, PhaseStatus.ACTIVE), replace(WATCHING, version=replace(VERSION, version=1))),
+            "reports": (report(), report(Reason.STREAM_NOT_STARTED, run=8, age=None)),
+        },
+        "at_risk",
+        "stream_not_started",
     ),
     "closed market": ({"reports": (report(Reason.NO_VALUES),)}, "unknown", "no_values"),
     "one operator absent": ({"reports": (report(Reason.OPERATOR_ABSENT),)}, "healthy", None),

@@ -1,0 +1,1 @@
+"""The rules of `judge_service`, by subject. They do no I/O."""

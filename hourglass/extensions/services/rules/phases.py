@@ -1,0 +1,204 @@
+"""The rules for phases, and for the nodes that serve them."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from hourglass.extensions.services.facts import (
+    Run,
+    ServiceFacts,
+)
+from hourglass.extensions.services.health import ServiceProblem
+from hourglass.extensions.services.rules.common import (
+    AT_RISK,
+    EVIDENCE_S,
+    GRACE_S,
+    HARMLESS,
+    LESSER,
+    UNHEALTHY,
+    UNKNOWN,
+    build_problem,
+    has_open_stream,
+    running_runs,
+    why_advice,
+)
+from hourglass.reasons import Reason, reason_by_code
+from hourglass.records.progress import PhaseProgress, Progress
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.identifiers import ChainTime, PhaseIndex
+from hourglass.workflow.watching import watches_present
+
+
+def current_reports(facts: ServiceFacts) -> list[Progress]:
+    """Return the reports of the aggregators that follow the chain, and if possible only of those that can work."""
+    current = [report for report in facts.reports if facts.now - (report["chain_time"] or 0) <= GRACE_S]
+    return [report for report in current if "obstacle" not in report] or current
+
+
+def has_check(phase: PhaseProgress) -> bool:
+    """Return True if operators are ticking or polling in this phase."""
+    stopped = Reason.STREAM_STALLED.code
+    return phase["checked_s_ago"] is not None and all(each["reason"] != stopped for each in phase["problems"])
+
+
+def report_open_phases(facts: ServiceFacts) -> list[tuple[Run, PhaseProgress]]:
+    """Return the best report on each phase that is open on the chain. One working aggregator is enough."""
+
+    def rank(phase: PhaseProgress) -> tuple[bool, int]:
+        return not has_check(phase), phase["checked_s_ago"] or 0
+
+    reported = [phase for report in current_reports(facts) for phase in report["phases"]]
+    found = []
+    for run in facts.runs:
+        for index in run.state.open_phases:
+            matches = [each for each in reported if (each["execution"], each["phase"]) == (run.label, index)]
+            if matches:
+                best = min(matches, key=rank)
+                # Aggregators deliver to different chains, so each may know a problem that the others do not.
+                peers = [each for each in matches if has_check(each)] or [best]
+                problems = {each["reason"]: each for peer in peers for each in peer["problems"]}
+                found.append((run, best | {"problems": list(problems.values())}))
+    return found
+
+
+def judge_open_phases(open_phases: Sequence[tuple[Run, PhaseProgress]]) -> Iterator[ServiceProblem]:
+    """Yield the problems that aggregators report, unless another execution does the same work."""
+
+    def stream_of(run: Run, phase: PhaseProgress) -> tuple[str, bytes]:
+        return run.version.definition.phases[phase["phase"]].name, run.state.payload
+
+    working = {
+        stream_of(run, phase): run.version.version
+        for run, phase in sorted(open_phases, key=lambda entry: entry[0].version.version)
+        if has_check(phase) and all(reason_by_code(each["reason"]) in HARMLESS for each in phase["problems"])
+    }
+    for run, phase in open_phases:
+        definition = run.version.definition.phases[phase["phase"]]
+        covered_by = working.get(stream_of(run, phase), 0) if definition.is_stream else 0
+        if covered_by >= run.version.version:
+            continue  # An overlapping execution does the same work.
+        reasons = [
+            (reason_by_code(each["reason"]) or Reason.QUORUM_NOT_REACHED, each) for each in phase["problems"]
+        ]
+        absences = [each["detail"] for reason, each in reasons if reason is Reason.OPERATOR_ABSENT]
+        for reason, problem in reasons:
+            if reason not in HARMLESS:
+                detail = " ".join((f"Phase {definition.name!r}: {problem['detail']}", *absences))
+                # An earlier version's stream covers for its successor only until it ends.
+                yield build_problem(
+                    AT_RISK if covered_by else LESSER.get(reason, UNHEALTHY),
+                    reason,
+                    detail,
+                    why_advice(run.label),
+                )
+
+
+def judge_outcomes(
+    facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]]
+) -> Iterator[ServiceProblem]:
+    """Yield each phase of the latest version that failed when it last ended, and has not worked since."""
+    assert facts.latest is not None
+    settled = {PhaseIndex(phase["phase"]) for _, phase in open_phases if has_check(phase)}
+    for run in facts.runs:
+        if run.version.workflow_id != facts.latest.workflow_id:
+            continue
+        for index, phase in run.state.phases.items():
+            definition, status = run.version.definition.phases[index], status_at(phase, ChainTime(facts.now))
+            is_cancelled = run.state.status is ExecutionStatus.CANCELLED and phase.status is not status
+            is_recorded = phase.status is status or (
+                phase.started is not None and facts.now > phase.started.deadline + GRACE_S
+            )
+            if index in settled or is_cancelled or not is_recorded:
+                continue
+            if status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
+                # A fallback's earlier failure no longer matters once its primary phase has worked.
+                settled.update(run.version.definition.fallback_chain(index))
+            elif status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED) and phase.fallback is None:
+                is_idle_watch = watches_present(definition) and not definition.is_stream
+                # A stream's later execution is judged by its own ticks.
+                is_replaced = definition.is_stream and any(
+                    index in each.state.open_phases for each in _newer(facts, run)
+                )
+                if not (is_idle_watch or is_replaced):
+                    settled.add(index)
+                    outcome = "timed out" if status is PhaseStatus.TIMED_OUT else "could not start"
+                    detail = f"Phase {definition.name!r} {outcome} in execution {run.label}, and has not worked since."
+                    # With `on_failure="continue"`, later phases may still act without this one.
+                    has_effect = index == len(run.version.definition.phases) - 1 or any(
+                        each.phase == index for each in facts.receivers
+                    )
+                    state = AT_RISK if phase.given_up and not has_effect else UNHEALTHY
+                    yield build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+
+
+def only_payload(
+    facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]], payload: bytes
+) -> tuple[ServiceFacts, Sequence[tuple[Run, PhaseProgress]]]:
+    """Return the facts and the reports of one payload's executions."""
+    runs = tuple(run for run in facts.runs if run.state.payload == payload)
+    return replace(facts, runs=runs), [
+        (run, phase) for run, phase in open_phases if run.state.payload == payload
+    ]
+
+
+def judge_unreported(
+    facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]]
+) -> Iterator[ServiceProblem]:
+    """Yield the phases that have long been open, although no aggregator that responds works on them."""
+    reported = {(run.label, phase["phase"]) for run, phase in open_phases}
+    streams = {
+        (run.state.payload, run.version.definition.phases[phase["phase"]].name) for run, phase in open_phases
+    }
+    for run in running_runs(facts) if current_reports(facts) else ():
+        for index in run.state.open_phases:
+            definition, started = run.version.definition.phases[index], run.state.phase(index).started
+            is_old = started is not None and facts.now - (started.deadline - definition.timeout_s) > GRACE_S
+            is_covered = definition.is_stream and (run.state.payload, definition.name) in streams
+            if is_old and not is_covered and (run.label, index) not in reported:
+                detail = f"No aggregator reports on phase {definition.name!r}, which is open."
+                yield build_problem(UNKNOWN, Reason.HEALTH_UNKNOWN, detail, why_advice(run.label))
+                return
+
+
+def _newer(facts: ServiceFacts, run: Run) -> Sequence[Run]:
+    return facts.runs[: facts.runs.index(run)]
+
+
+def judge_nodes(facts: ServiceFacts, is_checking: bool, last_result: int) -> Iterator[ServiceProblem]:
+    """Yield a lack of operators or aggregators, or of evidence that they are running."""
+    if facts.presence is not None and facts.presence.has_quorum is False:
+        advice = "`hourglass release status` lists the operators that are not ready."
+        yield build_problem(
+            AT_RISK if is_checking else UNHEALTHY, Reason.OPERATOR_ABSENT, facts.presence.detail, advice
+        )
+    # An aggregator without funds still collects ticks.
+    obstacles = [report.get("obstacle") for report in current_reports(facts)]
+    if obstacles and (obstacle := obstacles[0]):
+        reason = reason_by_code(obstacle["reason"]) or Reason.HEALTH_UNKNOWN
+        detail = f"No aggregator that responds can work. {obstacle['detail']}"
+        yield build_problem(UNHEALTHY, reason, detail, "Report this to the AVS's team.")
+    if is_checking:
+        return
+    is_streaming, is_recent = any(map(has_open_stream, facts.runs)), facts.now - last_result <= EVIDENCE_S
+    if not current_reports(facts) and (is_streaming or not is_recent):
+        cause = (
+            "The aggregators are behind the chain" if facts.reports else "No aggregator reports its progress"
+        )
+        yield build_problem(
+            UNKNOWN, Reason.HEALTH_UNKNOWN, f"{cause}, so nothing shows that the service is being served."
+        )
+    elif is_streaming and not is_recent:
+        yield build_problem(
+            UNKNOWN,
+            Reason.HEALTH_UNKNOWN,
+            "No aggregator has a tick of the running stream yet.",
+            "Wait for one tick.",
+        )
+    elif not is_recent and (facts.presence is None or facts.presence.has_quorum is None):
+        detail = "Nothing has run lately, so only the bus shows whether operators are online."
+        advice = "`hourglass status` asks the bus, with the author's login from the network file."
+        yield build_problem(
+            UNKNOWN,
+            Reason.HEALTH_UNKNOWN,
+            f"{detail} {facts.presence.detail}" if facts.presence else detail,
+            advice,
+        )

@@ -1,0 +1,158 @@
+"""The rules for schedules, operator tables and funds."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from hourglass.certificate.table_rule import judge_table
+from hourglass.common.amounts import format_gwei
+from hourglass.extensions.schedules.contracts.budget import DELIVERY_GAS
+from hourglass.extensions.schedules.contracts.status import (
+    BALANCE_ADVICE,
+    BUDGET_ADVICE,
+    LOW_DEPOSIT_WARNING_S,
+    describe_schedule,
+    format_ether,
+    format_time,
+)
+from hourglass.extensions.services.facts import (
+    ServiceFacts,
+    TableUse,
+    Trigger,
+)
+from hourglass.extensions.services.health import ServiceProblem, ServiceState
+from hourglass.extensions.services.rules.common import (
+    AT_RISK,
+    GRACE_S,
+    PUBLISH_ADVICE,
+    SHORT_NOTICE_S,
+    UNHEALTHY,
+    build_problem,
+    has_open_stream,
+    running_runs,
+)
+from hourglass.reasons import Reason
+from hourglass.workflow.schedules import DAY_S, longest_stream_s, occurrences_per_day
+
+
+def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[ServiceProblem]:
+    """Yield what prevents the next starts. `state` is the state that a blocked timer causes."""
+    for trigger in facts.triggers:
+        if trigger.schedule.is_active:
+            # No running execution does the work of a new event.
+            yield from _judge_trigger(facts, trigger, UNHEALTHY if trigger.schedule.is_for_events else state)
+            yield from _judge_continuity(facts, trigger)
+    active = sum(trigger.schedule.is_active for trigger in facts.triggers)
+    if active >= max(1, facts.declared_triggers):
+        return
+    if paused := next((each.schedule for each in facts.triggers if each.schedule.is_paused), None):
+        status = describe_schedule(paused, facts.now)
+        yield build_problem(state, Reason.SERVICE_STOPPED, status.sentence, status.advice)
+    elif facts.declared_triggers and not facts.unread:
+        partial = f"Only {active} of its {facts.declared_triggers} triggers have a schedule on the chain."
+        detail = partial if active else "No schedule on the chain starts it."
+        yield build_problem(state, Reason.SERVICE_STOPPED, detail)
+
+
+def _judge_continuity(facts: ServiceFacts, trigger: Trigger) -> Iterator[ServiceProblem]:
+    """Yield a problem if a timer's streams should follow each other without a gap, and none is running."""
+    schedule, version = trigger.schedule, facts.latest
+    timing = schedule.usage and schedule.usage.timing
+    if not (
+        version and version.definition.has_only_streams and timing and (rate := occurrences_per_day(timing))
+    ):
+        return
+    period_s, wait_s = DAY_S / rate, (schedule.next_at or 0) - facts.now
+    # A longer wait is a `starts` in the future, and a shorter one is an ordinary handover.
+    is_expected = period_s <= longest_stream_s(version.definition) and GRACE_S < wait_s <= period_s
+    if is_expected and not any(
+        has_open_stream(run) for run in facts.runs if run.state.payload == timing.payload
+    ):
+        detail = f"No stream is running, and the next one starts at {format_time(facts.now + wait_s)}."
+        advice = f"`hourglass schedule run-now {schedule.schedule}` starts one."
+        yield build_problem(UNHEALTHY, Reason.SERVICE_STOPPED, detail, advice)
+
+
+def _judge_trigger(facts: ServiceFacts, trigger: Trigger, state: ServiceState) -> Iterator[ServiceProblem]:
+    schedule = trigger.schedule
+    if not trigger.is_trusted:
+        detail = f"The creator does not trust its schedule {schedule.schedule} to start executions."
+        advice = PUBLISH_ADVICE
+        yield build_problem(state, Reason.START_UNAUTHORIZED, detail, advice)
+    if (
+        (limits := schedule.limits)
+        and schedule.usage
+        and schedule.usage.gas_price_wei >= limits.max_gas_price_wei
+    ):
+        detail = (
+            f"Gas costs more than the {format_gwei(limits.max_gas_price_wei)} that its schedule pays at most."
+        )
+        advice = (
+            f"Wait for cheaper gas, or run `hourglass schedule limit {schedule.schedule} --max-gas-price …`. If "
+            "`hourglass release publish` was interrupted, run it again."
+        )
+        yield build_problem(state, Reason.SCHEDULE_UNPAID, detail, advice)
+        return
+    # An occurrence that waits for the previous execution is not missed, and must not hide a lack of funds.
+    waiting = (
+        schedule if schedule.next_at is None else replace(schedule, next_at=max(schedule.next_at, facts.now))
+    )
+    statuses = [describe_schedule(waiting, facts.now)]
+    if trigger.due is not None:
+        statuses.insert(0, describe_schedule(waiting, facts.now, trigger.due, trigger.refusal))
+    for status in sorted(statuses, key=lambda status: status.cause is Reason.SCHEDULE_RUNS_DRY):
+        if status.cause is Reason.SCHEDULE_RUNS_DRY:
+            until = format_time(max(schedule.lasts_until or 0, facts.now))
+            detail = (
+                f"The {format_ether(schedule.funds_wei)} that pay for its starts last until about {until}."
+            )
+            yield build_problem(AT_RISK, status.cause, detail, status.advice)
+            return
+        if status.cause not in (None, Reason.NOT_DUE):
+            yield build_problem(state, status.cause, status.sentence, status.advice)
+            return
+
+
+def judge_table_use(use: TableUse, start_state: ServiceState) -> Iterator[ServiceProblem]:
+    """Yield a problem if a table is rejected, or will expire before its successor is due."""
+    state = start_state if use.is_for_start else UNHEALTHY
+    if (table := use.table) is None:
+        yield build_problem(state, Reason.TABLE_UNAVAILABLE, f"{use.subject} has no operator table yet.")
+        return
+    verdict = judge_table(table, use.limits)
+    if not verdict.is_accepted:
+        yield build_problem(
+            state, verdict.reason, f"{use.subject} cannot work. {verdict.detail}", verdict.advice
+        )
+    elif verdict.valid_until is not None:
+        is_overdue = table.overdue_at is not None and table.as_of > table.overdue_at
+        if is_overdue or verdict.valid_until < (table.overdue_at or table.as_of + SHORT_NOTICE_S):
+            detail = f"{use.subject} needs a newer operator table by {format_time(verdict.valid_until)}."
+            yield build_problem(AT_RISK, Reason.TABLE_OVERDUE if is_overdue else Reason.TABLE_STALE, detail)
+
+
+def judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    """Yield a balance that cannot pay for a delivery, and gas deposits that will soon be empty."""
+    # A running execution has locked the gas of its results, but not that of their delivery.
+    has_deliveries = any(each.is_on_source and each.feed is None for each in facts.receivers)
+    for schedule in (
+        trigger.schedule for trigger in facts.triggers if has_deliveries and running_runs(facts)
+    ):
+        if (payer := schedule.sponsor) is None or schedule.usage is None:
+            continue
+        if payer.available < (cost_wei := max(1, DELIVERY_GAS * schedule.usage.gas_price_wei)):
+            is_empty = payer.balance < cost_wei
+            left = "the balance" if is_empty else "the rest of today's budget"
+            detail = f"A delivery costs about {format_ether(cost_wei)}, but {left} is {format_ether(payer.available)}."
+            yield build_problem(
+                UNHEALTHY, Reason.BALANCE_SPENT, detail, BALANCE_ADVICE if is_empty else BUDGET_ADVICE
+            )
+    for funds in facts.funds or ():
+        until = funds.lasts_until
+        if funds.kind == "gas deposit" and until is not None and until <= facts.now + LOW_DEPOSIT_WARNING_S:
+            detail = (
+                f"The gas deposit of {format_ether(funds.wei)} on chain {funds.chain_id} lasts until about "
+                f"{format_time(until)}."
+            )
+            yield build_problem(
+                AT_RISK, Reason.FEED_UNPAID, detail, "Add ether with `hourglass gas deposit`."
+            )
