@@ -16,6 +16,7 @@ from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, RegisterWork
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.bus import operators
+from hourglass.cli.executions.own_advice import without_self_reference
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.records.departures import REPLACE_ADVICE
@@ -162,4 +163,7 @@ async def test_why_advises_a_new_execution_only_if_the_missing_operator_has_left
     left, member = await explain_stall(OLD), await explain_stall(0)
     assert left["cause"] == member["cause"] == Reason.STREAM_STALLED.code
     assert (left["departed"], left["advice"]) == ([str(operator(OLD))], REPLACE_ADVICE)
-    assert (member.get("departed"), member["advice"]) == (None, Reason.STREAM_STALLED.advice)
+    assert (member.get("departed"), member["advice"]) == (
+        None,
+        without_self_reference(Reason.STREAM_STALLED.advice),
+    )
