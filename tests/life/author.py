@@ -11,6 +11,7 @@ from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.gas_reserves import default_reserve_wei
 from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.devtools.simulator.network import derive_account
+from hourglass.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations import gas_deposits
@@ -140,6 +141,8 @@ class Author:
             self.chain.set_models(
                 {account: replace(deposit, balance=deposit.balance + self.split.gas.deposit)}
             )
+            # A skip before the aggregators' next read would keep their alert on the old balance for hours.
+            self.world.wake_at(time + FEED_REFRESH_INTERVAL_S)
         else:
             self.top_up()
         await asyncio.sleep(15 * MINUTE)
