@@ -22,6 +22,7 @@ from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, SCHEDULES
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.release import with_release
+from hourglass.workflow.schedules import occurrences_per_day
 from hourglass.workflow.watching import is_watcher
 from life import oracle
 from life.feed import GasDeposit
@@ -48,6 +49,10 @@ class Author:
             feeds=world.service.has_paid_feed,
         )
         self.split = split_funding(world.service.project.funding, needs, self.chain.ledger.home.chain_id)
+        is_long_running = is_watcher(self._definition) or self._definition.has_only_streams
+        self._timed_starts_per_day = (
+            0 if is_long_running else sum(map(occurrences_per_day, self.workflow.schedules))
+        )
         self.published = {}
         self.schedule = None
         self.top_ups = 0
@@ -121,6 +126,9 @@ class Author:
         # The balance is low if three days like the last busy one, or a few starts now, would leave half of a top-up.
         recent = max(self._spent.get(today - back, 0) for back in range(3))
         if account.balance - 3 * max(recent, lock) < self.split.balance.deposit // 2:
+            yield oracle.DEPOSIT_LOW
+        # Skips leave out most of a timer's starts, so the recent spending understates three days of a spike.
+        if base_fee >= SPIKE_WEI and account.balance < 3 * self._timed_starts_per_day * lock // 2:
             yield oracle.DEPOSIT_LOW
         is_short = account.balance < lock or account.budget_left(today) < start_gas * (base_fee + 3 * GWEI)
         # At the usual gas price, the template's funding must suffice.
