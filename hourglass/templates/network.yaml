@@ -9,6 +9,8 @@ chain:
   releases: "0x0000000000000000000000000000000000000000" # RELEASES
   # Required on Base, or if rpc_url is not an archive node:
   # eigenlayer: {rpc_url: https://ethereum-archive.example.org}
+# `hourglass status` asks an aggregator whether a stream is ticking. Without one, it reports "unknown":
+# aggregators: [https://aggregator.example.org]
 key:
   file: owner.key # the account that registers the workflow and pays for gas: 64 hex digits, or a keystore
 bus: # `hourglass release publish` uploads here. Replace this section with the bus.yaml that the AVS's team sends you

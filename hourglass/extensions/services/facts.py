@@ -54,6 +54,15 @@ class Run:
     changed_at: int
     """The time of its latest event."""
     completions: dict[PhaseIndex, PhaseEnd]
+    is_void: bool = False
+    """True if the event that started it is not on the chain, as after a reorg. Operators rightly refuse it."""
+
+    def end_of(self, index: PhaseIndex) -> int:
+        """Return the time at which a phase got its result or timed out, or else that of the latest event."""
+        if index in self.completions:
+            return self.completions[index].at
+        phase = self.state.phase(index)
+        return self.changed_at if phase.started is None else phase.started.deadline
 
     @property
     def label(self) -> str:

@@ -31,6 +31,7 @@ from hourglass.extensions.services.runs import (
     MAX_RUNS,
     RunReader,
     Start,
+    check_cause,
     find_starts,
     find_trusted_starters,
 )
@@ -139,7 +140,11 @@ class _Survey:
         for payload in separate_payloads(schedules, (), window.head.timestamp):
             chosen.update([start.execution for start in self.starts if start.payload == payload][:EDGE_RUNS])
         runs = tuple(
-            [await self.runs.read(window, start) for start in self.starts if start.execution in chosen]
+            [
+                await check_cause(window, await self.runs.read(window, start))
+                for start in self.starts
+                if start.execution in chosen
+            ]
         )
         self.payloads = separate_payloads(schedules, runs, window.head.timestamp)
         is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))

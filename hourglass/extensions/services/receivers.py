@@ -1,6 +1,6 @@
 """Reads a service's consumers and feeds on one chain: their last effect, and what would reject the next one."""
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
@@ -21,7 +21,7 @@ from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
 from hourglass.records.typed_results import decode_result, format_scaled
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex
 from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of
 
 FEED = "GuardedStreamFeed"
@@ -215,10 +215,13 @@ class ReceiverReader:
                 receiver,
                 last_effect=ServiceEffect(await self.window.time_of(logs[-1].block), description, result),
             )
-        delivered = {log.topics[1] for log in logs if int.from_bytes(log.topics[2]) == receiver.phase}
+        delivered = {
+            log.topics[1]: log.block for log in logs if int.from_bytes(log.topics[2]) == receiver.phase
+        }
+        ordered = self._order_by_result(receiver, delivered)
         groups = [
-            self.starts,
-            *([start for start in self.starts if start.payload == payload] for payload in self.payloads),
+            ordered,
+            *([start for start in ordered if start.payload == payload] for payload in self.payloads),
         ]
         pending = dict.fromkeys(
             tuple(takewhile(lambda start: start.execution not in delivered, group)) for group in groups
@@ -232,6 +235,21 @@ class ReceiverReader:
             default=None,
         )
         return replace(receiver, undelivered=worst)
+
+    def _order_by_result(self, receiver: Receiver, delivered: Mapping[bytes, BlockNumber]) -> list[Start]:
+        """Return the starts with the latest result first. A long vote ends after a short one that started later."""
+        ends = dict(delivered) if self._is_source else {}
+        for run in self.runs:
+            if end := run.completions.get(receiver.phase):
+                ends[run.state.execution_id] = end.block
+        starts, superseded = [], set[bytes]()
+        for start in self.starts:
+            # On the source chain, a simulation tells whether the consumer still needs an earlier execution's result.
+            if self._is_source or start.payload not in superseded or start.execution in delivered:
+                starts.append(start)
+            if start.execution in delivered:
+                superseded.add(start.payload)
+        return sorted(starts, key=lambda start: ends.get(start.execution, start.block), reverse=True)
 
     async def _find_undelivered(
         self, starts: Sequence[Start], receiver: Receiver, consumer: Consumer
@@ -249,6 +267,7 @@ class ReceiverReader:
             for run in runs
             if receiver.phase in run.completions and await self._is_receiver_of(run, receiver)
         ]
+        results.sort(key=lambda run: run.completions[receiver.phase].block, reverse=True)
         if not results or (latest := await self._examine(results[0], receiver)) is None:
             return None
         oldest = results[-1].completions[receiver.phase]

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.starting_event import find_starting_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.services.facts import PhaseEnd, Run
@@ -19,6 +20,7 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import PhaseCompleted, WorkflowRegistered
 from hourglass.workflow.execution import ExecutionStatus, IllegalTransitionError, apply_event
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber, ExecutionId
+from hourglass.workflow.starting_event import decode_event_payload
 
 MACHINE = "WorkflowStateMachine"
 MAX_VERSIONS = 4
@@ -86,6 +88,13 @@ async def find_starts(window: Window, latest: RegisteredWorkflow, starters: set[
         if not any(log.topics[1] == version.workflow_id for log in registered):
             break  # It was already the latest version when the window began.
     return sorted(starts, key=lambda start: start[:2], reverse=True)
+
+
+async def check_cause(window: Window, run: Run) -> Run:
+    """Mark an execution without results as void if the chain lacks its starting event. Raises ChainError."""
+    if run.completions or (event := decode_event_payload(run.state.payload)) is None:
+        return run
+    return replace(run, is_void=await find_starting_event(window.chain, event) is None)
 
 
 @dataclass(slots=True)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from prometheus_client.metrics_core import GaugeMetricFamily
 
 from hourglass.errors import HourglassError
-from hourglass.extensions.services.health import ServiceHealth, ServiceState
+from hourglass.extensions.services.health import ServiceHealth, ServiceProblem, ServiceState
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory, MetricSeries
 from hourglass.monitoring.alerts.rules import MINUTE_S, AlertSeverity, Rule
@@ -44,6 +44,10 @@ RULES = {
 """The rule for each state that needs attention."""
 
 
+def _gaps_of(health: ServiceHealth) -> tuple[ServiceProblem, ...]:
+    return tuple(problem for problem in health.problems if problem.state is ServiceState.UNKNOWN)
+
+
 @dataclass(slots=True)
 class ServiceAlerts:
     """The alerts of some services."""
@@ -53,21 +57,18 @@ class ServiceAlerts:
     )
     _metrics: MetricHistory = field(default_factory=MetricHistory)
     _known: dict[str, ServiceHealth] = field(default_factory=dict)
-    """Each service's latest verdict, unless that had a gap and was better. A failed read resolves no alert."""
+    """Each service's latest verdict, unless that had a new gap and was better. A failed read resolves no alert."""
 
     def evaluate(self, verdicts: Sequence[ServiceHealth], now: float) -> None:
         """Update the alerts. The first verdicts fire at once, because nothing shows how long they have held."""
         unknown = []
         for health in verdicts:
-            gaps = tuple(problem for problem in health.problems if problem.state is ServiceState.UNKNOWN)
-            known = self._known.get(health.name)
+            gaps, known = _gaps_of(health), self._known.get(health.name)
             unknown += [replace(health, problems=gaps)] if gaps else []
-            if not gaps or (
-                health.state is not ServiceState.UNKNOWN
-                and (known is None or health.state.rank <= known.state.rank)
-            ):
+            # A gap through which the earlier problem was visible does not hide it now.
+            if known is None or health.state.rank <= known.state.rank or set(gaps) <= set(_gaps_of(known)):
                 self._known[health.name] = health
-        ailing = [health for health in self._known.values() if health.state.needs_attention]
+        ailing = [health for health in self._known.values() if health.state.rank < ServiceState.UNKNOWN.rank]
         earlier = () if self._metrics.now else (now - max(rule.after_s for rule in RULES.values()),)
         critical, at_risk, unreadable = self.groups
         for time in (*earlier, now):

@@ -98,36 +98,42 @@ def judge_outcomes(
     """Yield each phase of the latest version that failed when it last ended, and has not worked since."""
     assert facts.latest is not None
     settled = {PhaseIndex(phase["phase"]) for _, phase in open_phases if has_check(phase)}
-    for run in facts.runs:
-        if run.version.workflow_id != facts.latest.workflow_id:
+    phases = [
+        (run, index, phase)
+        for run in facts.runs
+        if run.version.workflow_id == facts.latest.workflow_id and not run.is_void
+        for index, phase in run.state.phases.items()
+    ]
+    # Executions overlap, so the one that started last need not have the latest outcome.
+    for run, index, phase in sorted(phases, key=lambda each: each[0].end_of(each[1]), reverse=True):
+        definition, status = run.version.definition.phases[index], status_at(phase, ChainTime(facts.now))
+        is_cancelled = run.state.status is ExecutionStatus.CANCELLED and phase.status is not status
+        is_recorded = phase.status is status or (
+            phase.started is not None and facts.now > phase.started.deadline + GRACE_S
+        )
+        if index in settled or is_cancelled or not is_recorded:
             continue
-        for index, phase in run.state.phases.items():
-            definition, status = run.version.definition.phases[index], status_at(phase, ChainTime(facts.now))
-            is_cancelled = run.state.status is ExecutionStatus.CANCELLED and phase.status is not status
-            is_recorded = phase.status is status or (
-                phase.started is not None and facts.now > phase.started.deadline + GRACE_S
+        if status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
+            # A fallback's earlier failure no longer matters once its primary phase has worked.
+            settled.update(run.version.definition.fallback_chain(index))
+        elif status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED) and phase.fallback is None:
+            is_idle_watch = watches_present(definition) and not definition.is_stream
+            # A stream's later execution is judged by its own ticks.
+            is_replaced = definition.is_stream and any(
+                index in each.state.open_phases for each in _newer(facts, run)
             )
-            if index in settled or is_cancelled or not is_recorded:
-                continue
-            if status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
-                # A fallback's earlier failure no longer matters once its primary phase has worked.
-                settled.update(run.version.definition.fallback_chain(index))
-            elif status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED) and phase.fallback is None:
-                is_idle_watch = watches_present(definition) and not definition.is_stream
-                # A stream's later execution is judged by its own ticks.
-                is_replaced = definition.is_stream and any(
-                    index in each.state.open_phases for each in _newer(facts, run)
+            if not (is_idle_watch or is_replaced):
+                settled.add(index)
+                outcome = "timed out" if status is PhaseStatus.TIMED_OUT else "could not start"
+                detail = (
+                    f"Phase {definition.name!r} {outcome} in execution {run.label}, and has not worked since."
                 )
-                if not (is_idle_watch or is_replaced):
-                    settled.add(index)
-                    outcome = "timed out" if status is PhaseStatus.TIMED_OUT else "could not start"
-                    detail = f"Phase {definition.name!r} {outcome} in execution {run.label}, and has not worked since."
-                    # With `on_failure="continue"`, later phases may still act without this one.
-                    has_effect = index == len(run.version.definition.phases) - 1 or any(
-                        each.phase == index for each in facts.receivers
-                    )
-                    state = AT_RISK if phase.given_up and not has_effect else UNHEALTHY
-                    yield build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+                # With `on_failure="continue"`, later phases may still act without this one.
+                has_effect = index == len(run.version.definition.phases) - 1 or any(
+                    each.phase == index for each in facts.receivers
+                )
+                state = AT_RISK if phase.given_up and not has_effect else UNHEALTHY
+                yield build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
 
 
 def only_payload(

@@ -44,6 +44,11 @@ def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[Service
     active = sum(trigger.schedule.is_active for trigger in facts.triggers)
     if active >= max(1, facts.declared_triggers):
         return
+    for_events = [trigger.schedule for trigger in facts.triggers if trigger.schedule.is_for_events]
+    if any(each.is_paused for each in for_events) or (
+        for_events and not any(each.is_active for each in for_events)
+    ):
+        state = UNHEALTHY
     if paused := next((each.schedule for each in facts.triggers if each.schedule.is_paused), None):
         status = describe_schedule(paused, facts.now)
         yield build_problem(state, Reason.SERVICE_STOPPED, status.sentence, status.advice)

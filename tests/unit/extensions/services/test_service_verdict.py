@@ -10,7 +10,7 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.cli.common.schedule_rows import schedule_state
 from hourglass.cli.executions.services import format_services
 from hourglass.extensions.schedules.contracts.budget import Usage
-from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import PossibleStart
 from hourglass.extensions.services.facts import (
     FeedFacts,
@@ -366,6 +366,30 @@ CASES = {
         "healthy",
         None,
     ),
+    "an action that failed after a later execution's had worked": (
+        WAITING | {"runs": (DONE, run_of(3, PhaseStatus.COMPLETED, PhaseStatus.TIMED_OUT, at=NOW - 600))},
+        "unhealthy",
+        "quorum_not_reached",
+    ),
+    "an action that worked after a later execution's had failed": (
+        WAITING | {"runs": (ACTION_FAILED, run_of(2, *[PhaseStatus.COMPLETED] * 2, at=NOW - 600))},
+        "healthy",
+        None,
+    ),
+    "an execution for an orphaned event": (
+        WAITING | {"runs": (replace(ACTION_FAILED, is_void=True), DONE)},
+        "healthy",
+        None,
+    ),
+    "a paused event schedule while a vote is polled": (
+        {
+            "triggers": trigger(
+                is_paused=True, next_at=None, awaits=EventSchedule(SCHEDULE, "keeper", CONSUMER, (), 0)
+            )
+        },
+        "unhealthy",
+        "service_stopped",
+    ),
     "nobody starts it": (
         WAITING | {"triggers": (Trigger(OVERVIEW, True, PossibleStart(NOW - HOUR)),)},
         "unhealthy",
@@ -489,6 +513,17 @@ def test_a_standing_risk_does_not_let_a_silent_aggregator_resolve_the_critical_a
         for each in notices(alerts, changes, NOW + 60 * minute)
     ]
     assert sent == [("HourglassServiceUnhealthy", "firing"), ("HourglassServiceUnknown", "firing")]
+
+
+def test_one_bad_reading_of_a_service_that_is_always_unknown_raises_no_critical_alert():
+    alerts, unknown = ServiceAlerts(), {"reports": ()}
+    timeline = [unknown, unknown | {"is_paused": True}, *[unknown] * 10]
+    sent = [
+        each
+        for minute, changes in enumerate(timeline)
+        for each in notices(alerts, changes, NOW + 60 * minute)
+    ]
+    assert sent == [("HourglassServiceUnknown", "firing")]
 
 
 @pytest.mark.parametrize("state", [state for state in ServiceState if state.needs_attention])
