@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from hourglass.errors import DefinitionError
 from hourglass.extensions.services.facts import (
     Run,
     ServiceFacts,
@@ -23,8 +24,13 @@ from hourglass.extensions.services.rules.common import (
 )
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProgress, Progress
+from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus, status_at
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.trigger_encoding import decode
+from hourglass.workflow.trigger_rules import evaluate_from_results
 from hourglass.workflow.watching import watches_present
 
 
@@ -51,6 +57,7 @@ def report_open_phases(facts: ServiceFacts) -> list[tuple[Run, PhaseProgress]]:
     for run in facts.runs:
         for index in run.state.open_phases:
             matches = [each for each in reported if (each["execution"], each["phase"]) == (run.label, index)]
+            matches = [_add_missed_tick(run.version.definition.phases[index], each) for each in matches]
             if matches:
                 best = min(matches, key=rank)
                 # Aggregators deliver to different chains, so each may know a problem that the others do not.
@@ -58,6 +65,20 @@ def report_open_phases(facts: ServiceFacts) -> list[tuple[Run, PhaseProgress]]:
                 problems = {each["reason"]: each for peer in peers for each in peer["problems"]}
                 found.append((run, best | {"problems": list(problems.values())}))
     return found
+
+
+def _add_missed_tick(definition: PhaseDefinition, phase: PhaseProgress) -> PhaseProgress:
+    """Add a problem if a slow stream's tick is overdue. Aggregators wait for a second interval, which may be hours."""
+    age_s, codes = phase["checked_s_ago"], {each["reason"] for each in phase["problems"]}
+    if not definition.is_stream or age_s is None or not has_check(phase) or Reason.NO_VALUES.code in codes:
+        return phase
+    interval_s = decode_continuous_metadata(definition.metadata).interval_s
+    if interval_s <= GRACE_S or age_s <= interval_s + GRACE_S:
+        return phase
+    detail = f"The tick that was due {age_s - interval_s:,} s ago has not been certified."
+    return phase | {
+        "problems": [{"reason": Reason.STREAM_STALLED.code, "detail": detail}, *phase["problems"]]
+    }
 
 
 def judge_open_phases(open_phases: Sequence[tuple[Run, PhaseProgress]]) -> Iterator[ServiceProblem]:
@@ -136,6 +157,34 @@ def judge_outcomes(
                 yield build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
 
 
+def judge_retries(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    """Yield each phase that is open again after a timeout. An aggregator reports only on the new attempt."""
+    for run in (run for run in running_runs(facts) if not run.is_void):
+        for index in run.state.open_phases:
+            definition, started = run.version.definition.phases[index], run.state.phase(index).started
+            if started is None or started.attempt <= 1 or definition.phase_type is PhaseType.CONTINUOUS:
+                continue
+            if not started.waiting and not _awaits_condition(run, definition):
+                detail = (
+                    f"Phase {definition.name!r} timed out in execution {run.label}, and is being retried."
+                )
+                yield build_problem(UNHEALTHY, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+
+
+def _awaits_condition(run: Run, definition: PhaseDefinition) -> bool:
+    if not definition.trigger_condition:
+        return False
+    try:
+        condition = decode(definition.trigger_condition, definition.dependencies)
+    except DefinitionError:
+        return False  # Anyone can register a malformed condition, which never holds.
+    results = [
+        (index, done.result if (done := run.state.phase(index).completed) else None)
+        for index in definition.dependencies
+    ]
+    return evaluate_from_results(condition, results) is not True
+
+
 def only_payload(
     facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]], payload: bytes
 ) -> tuple[ServiceFacts, Sequence[tuple[Run, PhaseProgress]]]:
@@ -169,8 +218,12 @@ def _newer(facts: ServiceFacts, run: Run) -> Sequence[Run]:
     return facts.runs[: facts.runs.index(run)]
 
 
-def judge_nodes(facts: ServiceFacts, is_checking: bool, last_result: int) -> Iterator[ServiceProblem]:
-    """Yield a lack of operators or aggregators, or of evidence that they are running."""
+def judge_nodes(facts: ServiceFacts, last_check: int | None, last_result: int) -> Iterator[ServiceProblem]:
+    """Yield a lack of operators or aggregators, or of evidence that they are running.
+
+    `last_check` is the time of the latest tick or poll in a phase that still works.
+    """
+    is_checking = last_check is not None and facts.now - last_check <= EVIDENCE_S
     if facts.presence is not None and facts.presence.has_quorum is False:
         advice = "`hourglass release status` lists the operators that are not ready."
         yield build_problem(
@@ -192,7 +245,7 @@ def judge_nodes(facts: ServiceFacts, is_checking: bool, last_result: int) -> Ite
         yield build_problem(
             UNKNOWN, Reason.HEALTH_UNKNOWN, f"{cause}, so nothing shows that the service is being served."
         )
-    elif is_streaming and not is_recent:
+    elif is_streaming and last_check is None and not is_recent:
         yield build_problem(
             UNKNOWN,
             Reason.HEALTH_UNKNOWN,

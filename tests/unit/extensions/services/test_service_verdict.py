@@ -35,6 +35,7 @@ from hourglass.workflow.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.schedules import RecentSpending, Schedule
+from hourglass.workflow.series import encode_continuous_metadata
 
 NOW, HOUR, DAY, ETHER, GWEI = 1_800_000_000, 3_600, 86_400, 10**18, 10**9
 CREATOR, SCHEDULE, CONSUMER = (Address(bytes([number]) * 20) for number in (1, 2, 3))
@@ -149,6 +150,20 @@ def daily(next_at):
     return trigger(
         next_at=next_at, usage=replace(OVERVIEW.usage, timing=Schedule(when="1d", cron=None, interval_s=DAY))
     )
+
+
+def hourly(age):
+    metadata = encode_continuous_metadata(HOUR, 0, "stake_weighted_median", keeps_latest=True)
+    version = replace(VERSION, definition=WorkflowDefinition("keeper", (streaming(metadata=metadata),)))
+    runs = (run_of(1, PhaseStatus.ACTIVE, version=version),)
+    return {"latest": version, "runs": runs, "receivers": (), "reports": (report(age=age),)}
+
+
+def attempt(number):
+    run = run_of(1, PhaseStatus.COMPLETED, PhaseStatus.ACTIVE)
+    action = replace(run.state.phase(1), started=replace(run.state.phase(1).started, attempt=number))
+    state = replace(run.state, phases={**run.state.phases, 1: action})
+    return {"runs": (replace(run, state=state),), "reports": (report(index=1, age=None),)}
 
 
 def undelivered(age, **changes):
@@ -390,6 +405,16 @@ CASES = {
         "unhealthy",
         "service_stopped",
     ),
+    "an hourly stream between ticks": (hourly(HOUR - 60), "healthy", None),
+    "an hourly stream that missed a tick": (hourly(HOUR + 600), "unhealthy", "stream_stalled"),
+    "an hourly stream whose operators have stopped": (
+        hourly(600) | {"presence": OperatorPresence(False, "None is online.")},
+        "unhealthy",
+        "operator_absent",
+    ),
+    "an hourly stream without the bus": (hourly(600) | {"presence": None}, "unknown", "health_unknown"),
+    "a first attempt": (attempt(1), "healthy", None),
+    "a retry that aggregators have not judged yet": (attempt(2), "unhealthy", "quorum_not_reached"),
     "nobody starts it": (
         WAITING | {"triggers": (Trigger(OVERVIEW, True, PossibleStart(NOW - HOUR)),)},
         "unhealthy",
