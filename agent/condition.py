@@ -46,6 +46,9 @@ from hourglass.workflow.trigger_rules import (
 )
 from messages.types import PhaseRequest
 
+MAX_VIEW_AGE_S = 180
+"""The age of the endpoint's head block from which an unmet condition says nothing about the chain."""
+
 
 @dataclass(frozen=True, slots=True)
 class ConditionMet:
@@ -124,7 +127,8 @@ async def evaluate_condition(
     if (parts := dated_parts(phase)) and not code.snapshot.is_speculative:
         dated_at = await earliest_satisfied_time(parts, found, view, chain, identity.confirmations)
 
-    def unmet(detail: str) -> Rejection:
+    async def unmet(detail: str) -> Rejection:
+        await _require_recent_view(chain, view.as_of)
         not_before = earliest_condition_time(condition)
         return Rejection(Reason.CONDITION_UNMET, detail, not_before=not_before, dated_at=dated_at)
 
@@ -138,12 +142,27 @@ async def evaluate_condition(
                 return replace(met, held_since=held_since, dated_at=dated_at)
             return met
     except TriggerDataError as error:
-        return unmet(f"{waiting_text}: {error}.")
+        return await unmet(f"{waiting_text}: {error}.")
     if listed := approvers(condition):
         invalid = (approval for approval in watched or () if approval not in approvals)
         if prefixed := explain_prefixed_approval(invalid, facts.approval_digest, listed):
-            return unmet(f"{prefixed} {waiting_text}.")
-    return unmet(f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
+            return await unmet(f"{prefixed} {waiting_text}.")
+    return await unmet(f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
+
+
+async def _require_recent_view(chain: Chain, as_of: ChainTime) -> None:
+    """Raise ChainError(CHAIN_UNREACHABLE) if the endpoint has stopped syncing, so that the condition would never hold.
+
+    Aggregators expect an operator that reports an unmet condition or a lagging endpoint to sign later.
+    """
+    if chain.clock() - as_of <= MAX_VIEW_AGE_S:
+        return
+    try:
+        await chain.check_lag(await chain.head(), chain.clock())
+    except ChainError as error:
+        raise ChainError(
+            Reason.CHAIN_UNREACHABLE, f"The endpoint has stopped syncing. {error.detail}"
+        ) from error
 
 
 def _check_alarms(condition: Condition, request: PhaseRequest) -> Rejection | None:

@@ -24,6 +24,7 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProblem, PhaseProgress, Progress
 from hourglass.records.stream_health import describe_problems
 from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.series import TickSchedule
 
 
 def build_progress(
@@ -39,7 +40,16 @@ def build_progress(
         driver for driver in phases.drivers.values() if driver.session.terms.slot.execution_id in executions
     ]
     statuses = stream_statuses(drivers, source.history, streams.tables)
-    reports = [_describe_stream(status) for status in statuses if not status.get("replaced")]
+    schedules = {
+        ("0x" + session.terms.slot.execution_id.hex(), int(session.terms.slot.phase_index)): ticks.schedule
+        for session in (driver.session for driver in drivers)
+        if (ticks := session.tick_tracker) is not None
+    }
+    reports = [
+        _describe_stream(status, schedules[status["execution"], status["phase"]], head)
+        for status in statuses
+        if not status.get("replaced")
+    ]
     reports += [
         _describe_attempt(driver)
         for driver in drivers
@@ -51,7 +61,7 @@ def build_progress(
     return progress
 
 
-def _describe_stream(status: StreamStatus) -> PhaseProgress:
+def _describe_stream(status: StreamStatus, schedule: TickSchedule, head: Block | None) -> PhaseProgress:
     health, problems = status["health"], list[PhaseProblem]()
     if chains := ", ".join(map(str, status["rejected_on"])):
         detail = f"The stream's proofs fail on chain {chains}."
@@ -59,10 +69,12 @@ def _describe_stream(status: StreamStatus) -> PhaseProgress:
     problems += [
         {"reason": each.reason.code, "detail": each.summary} for each in describe_problems(health, {})
     ]
+    # After a restart, the node recovers an old tick, so the time of its arrival says too little.
+    age_s = 0 if head is None else head.timestamp - schedule.due_time(health["tick"])
     return {
         "execution": status["execution"],
         "phase": status["phase"],
-        "checked_s_ago": health["silent_s"] if health["tick"] else None,
+        "checked_s_ago": max(health["silent_s"], age_s) if health["tick"] else None,
         "problems": problems,
     }
 

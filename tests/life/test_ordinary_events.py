@@ -9,7 +9,6 @@ import pytest
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.extensions.services.health import ServiceState
-from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
 from life.author import ACCOUNT
 from life.events import crash, reboot
 from life.feed import UPDATE_GAS
@@ -135,31 +134,6 @@ def test_an_orphaned_event_freezes_nobody_and_raises_no_alert():
     assert not execution.open_phases
     assert not alerts_of(world)
     assert world.status.readings[-1][1].state is ServiceState.HEALTHY
-
-
-@pytest.mark.parametrize(("vetoed", "state"), [(1, ServiceState.UNHEALTHY), (2, ServiceState.HEALTHY)])
-def test_status_follows_the_vote_that_ended_last_not_the_one_that_started_last(vetoed, state):
-    worlds = []
-
-    def check(result, _before):
-        if int.from_bytes(result.result) == vetoed:
-            raise ConsumerReverted(b"veto")
-
-    async def script(world):
-        worlds.append(world)
-        await world.until(LAUNCHED_S)
-        world.chain.ledger.code[world.service.consumer] = MemoryConsumer(check)
-        world.service.propose(3 * HOUR)
-        await world.sleep(MINUTE)
-        world.service.propose(HOUR)
-        del world.service.works[vetoed - 1]
-        # A failed event is shown for a day, whatever follows it.
-        world.wake_at(DAY + 4 * HOUR)
-
-    # The oracle knows no vetoes, so only the last verdict is checked.
-    run_world("governance", script, DAY + 5 * HOUR)
-    assert count_on_time(worlds[0]) == 1
-    assert worlds[0].status.readings[-1][1].state is state
 
 
 def test_the_monitor_follows_a_new_table_once_its_own_has_no_quorum():

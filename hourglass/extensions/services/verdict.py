@@ -43,9 +43,9 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
         return ServiceHealth(facts.name, facts.creator, problems[0].state, tuple(problems), facts.now)
     open_phases = report_open_phases(facts)
     checks = [facts.now - age for _, phase in open_phases if (age := phase["checked_s_ago"]) is not None]
-    working = [phase["checked_s_ago"] or 0 for _, phase in open_phases if has_check(phase)]
+    is_checking = any(has_check(phase) for _, phase in open_phases)
     # A running stream or watcher still acts, so whatever prevents only the next start is a risk.
-    is_watching = bool(working) or (not current_reports(facts) and any(map(has_open_stream, facts.runs)))
+    is_watching = is_checking or (not current_reports(facts) and any(map(has_open_stream, facts.runs)))
     start_state = AT_RISK if is_watching else UNHEALTHY
     problems = [
         *judge_triggers(facts, start_state),
@@ -79,7 +79,7 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     is_idle = not (running_runs(facts) or any(trigger.schedule.is_active for trigger in facts.triggers))
     results = [end.at for run in facts.runs for end in run.completions.values()]
     if not is_idle:
-        problems += judge_nodes(facts, facts.now - min(working) if working else None, max(results, default=0))
+        problems += judge_nodes(facts, open_phases, max(results, default=0))
     problems = sorted(dict.fromkeys(problems), key=lambda problem: problem.state.rank)
     return ServiceHealth(
         facts.name,

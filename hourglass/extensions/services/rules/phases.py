@@ -218,12 +218,12 @@ def _newer(facts: ServiceFacts, run: Run) -> Sequence[Run]:
     return facts.runs[: facts.runs.index(run)]
 
 
-def judge_nodes(facts: ServiceFacts, last_check: int | None, last_result: int) -> Iterator[ServiceProblem]:
-    """Yield a lack of operators or aggregators, or of evidence that they are running.
-
-    `last_check` is the time of the latest tick or poll in a phase that still works.
-    """
-    is_checking = last_check is not None and facts.now - last_check <= EVIDENCE_S
+def judge_nodes(
+    facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]], last_result: int
+) -> Iterator[ServiceProblem]:
+    """Yield a lack of operators or aggregators, or of evidence that they are running."""
+    checked = [(phase, age_s) for _, phase in open_phases if (age_s := phase["checked_s_ago"]) is not None]
+    is_checking = any(has_check(phase) and age_s <= EVIDENCE_S for phase, age_s in checked)
     if facts.presence is not None and facts.presence.has_quorum is False:
         advice = "`hourglass release status` lists the operators that are not ready."
         yield build_problem(
@@ -245,7 +245,7 @@ def judge_nodes(facts: ServiceFacts, last_check: int | None, last_result: int) -
         yield build_problem(
             UNKNOWN, Reason.HEALTH_UNKNOWN, f"{cause}, so nothing shows that the service is being served."
         )
-    elif is_streaming and last_check is None and not is_recent:
+    elif is_streaming and not checked and not is_recent:
         yield build_problem(
             UNKNOWN,
             Reason.HEALTH_UNKNOWN,

@@ -453,6 +453,11 @@ def test_a_failed_read_never_improves_a_verdict(changes):
     assert judge_service(replace(facts, unread=("Down.",))).state.needs_attention
 
 
+def test_a_stalled_stream_is_not_also_said_to_lack_a_first_tick():
+    health = judge_service(replace(HEALTHY, reports=(report(Reason.STREAM_STALLED, age=600),)))
+    assert [problem.reason for problem in health.problems] == [Reason.STREAM_STALLED]
+
+
 def test_the_last_check_is_the_latest_tick_and_the_last_effect_the_latest_delivery():
     health = judge_service(HEALTHY)
     assert (health.last_check, health.last_effect) == (NOW - 5, RECEIVER.last_effect)

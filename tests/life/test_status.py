@@ -1,0 +1,77 @@
+"""The verdict on a service after faults that the oracle of a whole life does not know."""
+
+import pytest
+
+from hourglass.errors import ChainError
+from hourglass.extensions.services.health import ServiceState
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
+from life.events import reboot
+from life.launch import DAY, HOUR, MINUTE
+from life.world import LAUNCHED_S, run_world
+
+pytestmark = pytest.mark.slow
+
+
+def health_after(template, script, seconds):
+    """Run `script` once the service works, and return the verdict at its end, which must come within `seconds`."""
+    verdicts = []
+
+    async def after_launch(world):
+        await world.until(LAUNCHED_S)
+        await script(world)
+        verdicts.append(await world.status.read())
+
+    run_world(template, after_launch, LAUNCHED_S + seconds)
+    (health,) = verdicts
+    return health
+
+
+@pytest.mark.parametrize(("vetoed", "state"), [(1, ServiceState.UNHEALTHY), (2, ServiceState.HEALTHY)])
+def test_the_vote_that_ended_last_counts_not_the_one_that_started_last(vetoed, state):
+    def check(result, _before):
+        if int.from_bytes(result.result) == vetoed:
+            raise ConsumerReverted(b"veto")
+
+    async def script(world):
+        world.chain.ledger.code[world.service.consumer] = MemoryConsumer(check)
+        world.service.propose(3 * HOUR)
+        await world.sleep(MINUTE)
+        world.service.propose(HOUR)
+        del world.service.works[vetoed - 1]
+        # A failed event is shown for a day, whatever follows it.
+        await world.until(DAY + 4 * HOUR)
+        await world.sleep(2 * MINUTE)
+
+    health = health_after("governance", script, DAY + 5 * HOUR)
+    assert health.last_effect is not None
+    assert health.state is state
+
+
+def test_a_vote_is_unhealthy_if_too_many_endpoints_have_stopped_syncing(monkeypatch):
+    async def check_lag(endpoint, _newest, _now):
+        if endpoint.lag > 5:
+            raise ChainError(Reason.ENDPOINT_LAGS)
+
+    async def script(world):
+        monkeypatch.setattr(type(world.operators[0].endpoint), "check_lag", check_lag)
+        world.service.propose(HOUR)
+        await world.sleep(2 * MINUTE)
+        assert (await world.status.read()).state is ServiceState.HEALTHY
+        ledger, frozen_at = world.chain.ledger, world.chain.ledger.head.number
+        for _ in range(5 * MINUTE):
+            for operator in world.operators[:2]:
+                operator.endpoint.lag = ledger.head.number - frozen_at
+            await world.sleep(1)
+
+    assert health_after("governance", script, 8 * MINUTE).problems[0].reason is Reason.CHAIN_UNREACHABLE
+
+
+def test_a_restarted_aggregator_does_not_hide_a_missed_hourly_tick():
+    async def script(world):
+        world.service.contracts_at = world.chain.describe_contracts = lambda _block: {}
+        await world.until(HOUR + 7 * MINUTE)
+        await reboot(world, world.aggregators[1], 20)
+        await world.sleep(90)
+
+    assert health_after("yield", script, HOUR + 7 * MINUTE).problems[0].reason is Reason.STREAM_STALLED
