@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 
 from aggregator.attempt.quorum_health import (
     MAX_SILENCE_S,
@@ -12,6 +12,7 @@ from aggregator.attempt.quorum_health import (
     lacks_waiting_quorum,
 )
 from aggregator.attempt.timings import ResponseKind, Step
+from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.session_driver import SessionDriver
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import StreamStatus
@@ -59,6 +60,14 @@ def build_progress(
     if obstacle is not None:
         progress["obstacle"] = {"reason": obstacle.reason.code, "detail": obstacle.reason.summary}
     return progress
+
+
+def add_delivery_problems(progress: Progress, notes: Mapping[ExecutionId, Sequence[DeliveryNote]]) -> None:
+    """Add what keeps each phase's due values from its feeds. The chain does not show that a value is due."""
+    for phase in progress["phases"]:
+        own = notes.get(ExecutionId(bytes.fromhex(phase["execution"].removeprefix("0x"))), ())
+        reasons = dict.fromkeys(note.obstacle for note in own if note.phase == phase["phase"])
+        phase["problems"] += [{"reason": each.code, "detail": each.summary} for each in filter(None, reasons)]
 
 
 def _describe_stream(status: StreamStatus, schedule: TickSchedule, head: Block | None) -> PhaseProgress:

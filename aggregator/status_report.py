@@ -29,7 +29,7 @@ from aggregator.metrics import (
 )
 from aggregator.participation import operator_table_metrics, participation_metrics
 from aggregator.phases_at_risk import open_phase_metrics
-from aggregator.progress_report import build_progress
+from aggregator.progress_report import add_delivery_problems, build_progress
 from aggregator.responses import ResponseRouter
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
@@ -147,7 +147,9 @@ class NodeReport:
         node = self.node
         failures = {} if node.readiness is None else await node.readiness.run_checks()
         error = next(filter(None, map(failures.get, ("bus", "account", "listed"))), None)
-        return build_progress(node.phases, node.source, node.streams, executions, node.head, error)
+        progress = build_progress(node.phases, node.source, node.streams, executions, node.head, error)
+        add_delivery_problems(progress, self.delivery_notes(executions))
+        return progress
 
     def warnings(self) -> list[HourglassError]:
         """Return the problems that need attention, although the node is ready."""

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from aggregator.console.formats import DisplayState, Icon
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 SEVERITY = (Icon.FAILED, Icon.WARNING, Icon.RUNNING)
@@ -23,6 +24,8 @@ class DeliveryNote:
     sentence: str
     unfinished: DisplayState | None = None
     """The state to show in place of a success, with an icon of `SEVERITY`. None if the consumer is up to date."""
+    obstacle: Reason | None = None
+    """Why no aggregator sends a stream's due value, if this node knows. `GET /progress` reports it."""
 
     @property
     def is_problem(self) -> bool:

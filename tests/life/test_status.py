@@ -1,13 +1,17 @@
 """The verdict on a service after faults that the oracle of a whole life does not know."""
 
+from dataclasses import replace
+from itertools import cycle
+
 import pytest
 
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.errors import ChainError
 from hourglass.extensions.services.health import ServiceState
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
 from life.events import reboot
-from life.launch import DAY, HOUR, MINUTE
+from life.launch import DAY, ETHER, GWEI, HOUR, MINUTE
 from life.world import LAUNCHED_S, run_world
 
 pytestmark = pytest.mark.slow
@@ -75,3 +79,40 @@ def test_a_restarted_aggregator_does_not_hide_a_missed_hourly_tick():
         await world.sleep(90)
 
     assert health_after("yield", script, HOUR + 7 * MINUTE).problems[0].reason is Reason.STREAM_STALLED
+
+
+def test_a_vote_that_fails_after_a_new_version_was_published_is_unhealthy():
+    async def script(world):
+        world.service.propose(10 * MINUTE)
+        await world.sleep(3 * MINUTE)
+        await world.author.publish()
+        (execution,) = world.chain.state.executions
+        while 1 not in world.chain.state.executions[execution].open_phases:
+            await world.sleep(1)
+        for operator in world.operators[:2]:
+            await operator.stop()
+        while world.chain.state.executions[execution].open_phases:
+            await world.sleep(MINUTE)
+        for operator in world.operators[:2]:
+            operator.start()
+        await world.sleep(MINUTE)
+
+    assert health_after("governance", script, 2 * HOUR).problems[0].reason is Reason.QUORUM_NOT_REACHED
+
+
+def test_a_feed_is_unhealthy_once_the_rest_of_its_daily_limit_cannot_pay_for_a_due_update():
+    async def script(world):
+        chain = world.chain
+        deposit = chain.state.models[GAS_DEPOSITS]
+        chain.set_models({GAS_DEPOSITS: replace(deposit, balance=deposit.balance + 2 * ETHER)})
+        chain.ledger.base_fee_wei = 300 * GWEI
+        for percent in cycle((101, 99)):
+            world.service.move_to(percent)
+            await world.sleep(MINUTE)
+            if world.service.outstanding:
+                break
+        await world.sleep(MINUTE)
+        assert chain.state.models[GAS_DEPOSITS].available(chain.ledger.head.timestamp) > 0
+
+    health = health_after("price-oracle", script, 15 * MINUTE)
+    assert (health.state, health.problems[0].reason) == (ServiceState.UNHEALTHY, Reason.FEED_UNPAID)

@@ -8,6 +8,7 @@ from aggregator.leader_rotation import WorkState
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.extensions.delivery.jobs.pending_results import STREAM_RESULT_NOT_DELIVERED, PendingDelivery
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId
 
 NOT_DELIVERED = DisplayState(Icon.FAILED, "Not delivered")
@@ -46,11 +47,19 @@ def describe_deliveries(
 def describe_feeds(job: StreamFeedWork, executions: Collection[ExecutionId]) -> Iterator[DeliveryNote]:
     """Describe the feeds whose latest values came from these executions."""
     sources = dict.fromkeys(tracked.value.execution_id for tracked in job.feeds.values())
+    unpaid = {
+        (tracked.value.execution_id, tracked.key[1])
+        for tracked in job.feeds.values()
+        if tracked.is_unpaid and not tracked.is_served_by_others
+    }
     for execution_id in (source for source in sources if source in executions):
         for status in job.status(execution_id):
             error = f": {status['error']}" if status["error"] else ""
             sentence = f"Feed {status['feed']} on chain {status['chain_id']}: {status['state']}{error}"
-            yield DeliveryNote(execution_id, status["phase"], sentence, FEED_PROBLEMS.get(status["state"]))
+            obstacle = Reason.FEED_UNPAID if (execution_id, status["phase"]) in unpaid else None
+            yield DeliveryNote(
+                execution_id, status["phase"], sentence, FEED_PROBLEMS.get(status["state"]), obstacle
+            )
 
 
 def _classify(delivery: PendingDelivery) -> DisplayState | None:

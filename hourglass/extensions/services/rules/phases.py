@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from hourglass.errors import DefinitionError
 from hourglass.extensions.services.facts import (
+    EVENT_NOTICE_S,
     Run,
     ServiceFacts,
 )
@@ -26,9 +27,10 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProgress, Progress
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus, status_at
-from hourglass.workflow.identifiers import ChainTime, PhaseIndex
+from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import evaluate_from_results
 from hourglass.workflow.watching import watches_present
@@ -116,13 +118,14 @@ def judge_open_phases(open_phases: Sequence[tuple[Run, PhaseProgress]]) -> Itera
 def judge_outcomes(
     facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]]
 ) -> Iterator[ServiceProblem]:
-    """Yield each phase of the latest version that failed when it last ended, and has not worked since."""
-    assert facts.latest is not None
-    settled = {PhaseIndex(phase["phase"]) for _, phase in open_phases if has_check(phase)}
+    """Yield each phase that failed when it last ended, and has not worked since."""
+    settled = {
+        run.version.definition.phases[phase["phase"]].name for run, phase in open_phases if has_check(phase)
+    }
     phases = [
         (run, index, phase)
         for run in facts.runs
-        if run.version.workflow_id == facts.latest.workflow_id and not run.is_void
+        if _outcome_counts(facts, run)
         for index, phase in run.state.phases.items()
     ]
     # Executions overlap, so the one that started last need not have the latest outcome.
@@ -132,11 +135,12 @@ def judge_outcomes(
         is_recorded = phase.status is status or (
             phase.started is not None and facts.now > phase.started.deadline + GRACE_S
         )
-        if index in settled or is_cancelled or not is_recorded:
+        if definition.name in settled or is_cancelled or not is_recorded:
             continue
         if status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
             # A fallback's earlier failure no longer matters once its primary phase has worked.
-            settled.update(run.version.definition.fallback_chain(index))
+            workflow = run.version.definition
+            settled.update(workflow.phases[each].name for each in workflow.fallback_chain(index))
         elif status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED) and phase.fallback is None:
             is_idle_watch = watches_present(definition) and not definition.is_stream
             # A stream's later execution is judged by its own ticks.
@@ -144,7 +148,7 @@ def judge_outcomes(
                 index in each.state.open_phases for each in _newer(facts, run)
             )
             if not (is_idle_watch or is_replaced):
-                settled.add(index)
+                settled.add(definition.name)
                 outcome = "timed out" if status is PhaseStatus.TIMED_OUT else "could not start"
                 detail = (
                     f"Phase {definition.name!r} {outcome} in execution {run.label}, and has not worked since."
@@ -155,6 +159,16 @@ def judge_outcomes(
                 )
                 state = AT_RISK if phase.given_up and not has_effect else UNHEALTHY
                 yield build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+
+
+def _outcome_counts(facts: ServiceFacts, run: Run) -> bool:
+    """Return False if a new version may have repaired the execution's failure. Nothing makes up for a lost event."""
+    assert facts.latest is not None
+    is_recent = facts.now - run.changed_at < EVENT_NOTICE_S
+    return not run.is_void and (
+        run.version.workflow_id == facts.latest.workflow_id
+        or (is_recent and decode_event_payload(run.state.payload) is not None)
+    )
 
 
 def judge_retries(facts: ServiceFacts) -> Iterator[ServiceProblem]:
