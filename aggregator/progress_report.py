@@ -67,7 +67,10 @@ def add_delivery_problems(progress: Progress, notes: Mapping[ExecutionId, Sequen
     for phase in progress["phases"]:
         own = notes.get(ExecutionId(bytes.fromhex(phase["execution"].removeprefix("0x"))), ())
         reasons = dict.fromkeys(note.obstacle for note in own if note.phase == phase["phase"])
-        phase["problems"] += [{"reason": each.code, "detail": each.summary} for each in filter(None, reasons)]
+        phase["problems"] += [
+            {"reason": each.code, "detail": f"A due update is not sent. {each.cause}"}
+            for each in filter(None, reasons)
+        ]
 
 
 def _describe_stream(status: StreamStatus, schedule: TickSchedule, head: Block | None) -> PhaseProgress:

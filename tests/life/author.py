@@ -137,8 +137,10 @@ class Author:
         if base_fee > TERMS.max_gas_price_wei:
             yield oracle.GAS_ABOVE_CAP
         gas = state.models.get(GAS_DEPOSITS)
-        if gas and gas.unreserved < (self.split.gas.deposit - gas.reserve) // 2:
-            yield oracle.DEPOSIT_LOW
+        if gas:
+            gas_today = sum(wei for (day, _), wei in gas.spent.items() if day == today)
+            if gas.unreserved < max((self.split.gas.deposit - gas.reserve) // 2, 3 * gas_today):
+                yield oracle.DEPOSIT_LOW
 
     async def _top_up_later(self, account, time):
         await self.world.until(time)

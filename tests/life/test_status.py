@@ -111,8 +111,25 @@ def test_a_feed_is_unhealthy_once_the_rest_of_its_daily_limit_cannot_pay_for_a_d
             await world.sleep(MINUTE)
             if world.service.outstanding:
                 break
-        await world.sleep(MINUTE)
+        await world.sleep(2 * MINUTE)
         assert chain.state.models[GAS_DEPOSITS].available(chain.ledger.head.timestamp) > 0
 
     health = health_after("price-oracle", script, 15 * MINUTE)
     assert (health.state, health.problems[0].reason) == (ServiceState.UNHEALTHY, Reason.FEED_UNPAID)
+
+
+@pytest.mark.parametrize("spent", [0, 1])
+def test_a_feed_is_healthy_while_one_relayer_has_its_share_of_the_daily_limit(spent):
+    async def script(world):
+        chain = world.chain
+        deposit, today = chain.state.models[GAS_DEPOSITS], chain.ledger.head.timestamp // DAY
+        shares = {(today, deposit.relayers[spent]): deposit.per_day // 2}
+        chain.set_models({GAS_DEPOSITS: replace(deposit, balance=deposit.balance + 20 * ETHER, spent=shares)})
+        await world.sleep(MINUTE)
+        world.service.move_to(101)
+        for _ in range(8):
+            await world.sleep(20)
+            assert (await world.status.read()).state is ServiceState.HEALTHY
+        assert not world.service.outstanding
+
+    health_after("price-oracle", script, 4 * MINUTE)

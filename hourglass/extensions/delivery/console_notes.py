@@ -7,7 +7,7 @@ from aggregator.console.formats import DisplayState, Icon
 from aggregator.leader_rotation import WorkState
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.extensions.delivery.jobs.pending_results import STREAM_RESULT_NOT_DELIVERED, PendingDelivery
-from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S, StreamFeedWork
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -24,6 +24,8 @@ FEED_PROBLEMS = {
     "halted": DisplayState(Icon.FAILED, "Feed halted"),
     "declined": DisplayState(Icon.WARNING, "Feed not updated"),
 }
+UNPAID_NOTICE_S = 1.5 * FEED_REFRESH_INTERVAL_S
+"""The time after which a node has read its feed again, and so knows whether a backup has sent a declined update."""
 
 
 def describe_deliveries(
@@ -50,7 +52,7 @@ def describe_feeds(job: StreamFeedWork, executions: Collection[ExecutionId]) -> 
     unpaid = {
         (tracked.value.execution_id, tracked.key[1])
         for tracked in job.feeds.values()
-        if tracked.is_unpaid and not tracked.is_served_by_others
+        if job.now - tracked.unpaid_since > UNPAID_NOTICE_S
     }
     for execution_id in (source for source in sources if source in executions):
         for status in job.status(execution_id):

@@ -177,6 +177,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         )
         if declined:
             tracked.progress.mark_terminal(WorkState.DECLINED, declined.detail)
+        is_stuck = tracked.is_unpaid and not tracked.is_served_by_others
+        tracked.unpaid_since = min(tracked.unpaid_since, self.now) if is_stuck else float("inf")
 
     def schedule_retry(self, tracked: TrackedFeed, error: ChainError) -> None:
         """Schedule a retry, which comes soon if this node's limits have kept out an urgent update."""

@@ -87,6 +87,8 @@ class TrackedFeed:
     """The outcome of the last complete attempt, if this node declined the update."""
     is_served_by_others: bool = False
     """True if another relayer sent the update that this node declined in its previous attempt."""
+    unpaid_since: float = float("inf")
+    """The time from which this node has declined a due update as unpaid, without another relayer sending it."""
     waiting: WaitingUpdate | None = None
     previous: ProvenStreamValue | None = None
     """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
