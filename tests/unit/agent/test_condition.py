@@ -80,6 +80,10 @@ class Logs:
     options: PhaseOptions = field(default_factory=PhaseOptions)
     """Of every phase."""
     asked: list[Any] = field(default_factory=list)
+    now: float = 0.0
+
+    def clock(self) -> float:
+        return self.now
 
     async def phase(self, _: object, index: PhaseIndex) -> PhaseView | None:
         return self.phases.get(index)
@@ -172,6 +176,23 @@ async def test_a_result_that_the_contract_does_not_store_is_compared_by_nobody()
     assert await verdict(result_above(FIRST, 1), result=word(2)) is None
     long = bytes(MAX_STORED_RESULT_BYTES + 1)
     assert await verdict(not_(result_above(FIRST, 1)), result=long) is None
+
+
+async def test_an_unmet_condition_is_not_reported_from_an_endpoint_that_has_stopped_syncing() -> None:
+    async def judge(age_s: int, due: int = 200, lags: bool = True) -> Reason | None:
+        chain: Any = Logs(now=199 + age_s)
+        chain.head = AsyncMock()
+        chain.check_lag = AsyncMock(
+            side_effect=ChainError(Reason.ENDPOINT_LAGS, "Old head.") if lags else None
+        )
+        return await verdict(at_time(due), logs=chain, as_of=ChainTime(199))
+
+    assert await judge(180) is Reason.CONDITION_UNMET
+    assert await judge(181, lags=False) is Reason.CONDITION_UNMET
+    assert await judge(181, due=199) is None
+    with pytest.raises(ChainError, match="stopped syncing") as raised:
+        await judge(181)
+    assert raised.value.reason is Reason.CHAIN_UNREACHABLE
 
 
 async def test_approvals_are_those_of_this_attempt() -> None:

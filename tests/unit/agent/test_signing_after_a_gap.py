@@ -271,7 +271,7 @@ def evaluate(
     """
     phase = samples.phase(PhaseType.CONDITIONAL, dependencies=(0,), trigger_condition=encode(condition))
     snapshot = snapshot_at(now, phase, block=100 + (now - stall_s - START) // 12, started_block=100)
-    chain = AsyncMock()
+    chain = AsyncMock(clock=lambda: now)
     chain.block.side_effect = lambda number: Mock(
         number=number, timestamp=START + 12 * (number - 100) + stall_s * (number >= stalled)
     )

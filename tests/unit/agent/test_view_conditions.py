@@ -48,6 +48,9 @@ class Market:
     oldest_state: int = 0
     calls: list[int] = field(default_factory=list)
 
+    def clock(self) -> float:
+        return self.latest
+
     async def block(self, number: int) -> Any:
         return SimpleNamespace(number=number, timestamp=number)
 
