@@ -159,10 +159,9 @@ class ReceiverReader:
                 return Obstacle(
                     Reason.CONSUMER_FAILED, f"{subject}, because it ignores executions that started so early."
                 )
-            is_old = policy and run.version != self.latest
             if (
                 policy
-                and is_old
+                and run.version != self.latest
                 and await window.view("TrustPolicy", policy, "isTrusted", run.version.definition_hash)
                 is False
             ):

@@ -12,9 +12,7 @@ from hourglass.extensions.services.facts import (
 )
 from hourglass.extensions.services.health import ServiceEffect, ServiceProblem
 from hourglass.extensions.services.rules.common import (
-    FINALITY_S,
     GRACE_S,
-    STARTER_ADVICE,
     UNHEALTHY,
     UNKNOWN,
     build_problem,
@@ -24,6 +22,10 @@ from hourglass.reasons import Reason
 from hourglass.records.progress import PhaseProgress
 from hourglass.records.typed_results import decode_result
 from hourglass.workflow.execution import ExecutionStatus
+
+FINALITY_S = 1_800
+"""The further time for a result that a destination chain receives only once it is final on Ethereum."""
+STARTER_ADVICE = "The owner of its policy must list the schedule, with `hourglass policy allow-starter`."
 
 
 def judge_receiver(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProblem]:

@@ -12,10 +12,7 @@ from hourglass.extensions.services.facts import (
 from hourglass.extensions.services.health import ServiceProblem
 from hourglass.extensions.services.rules.common import (
     AT_RISK,
-    EVIDENCE_S,
     GRACE_S,
-    HARMLESS,
-    LESSER,
     UNHEALTHY,
     UNKNOWN,
     build_problem,
@@ -34,6 +31,13 @@ from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import evaluate_from_results
 from hourglass.workflow.watching import watches_present
+
+EVIDENCE_S = 300
+"""The time for which a result on the chain shows that operators and an aggregator are running."""
+HARMLESS = frozenset({Reason.OPERATOR_ABSENT, Reason.KEYS_DROPPED})
+"""The problems of a stream that leave it working. The AVS's own alerts cover them."""
+LESSER = {Reason.KEY_STALE: AT_RISK, Reason.NO_VALUES: UNKNOWN}
+"""A stale key leaves the rest of a stream working, and a stream without keys may be a closed market."""
 
 
 def current_reports(facts: ServiceFacts) -> list[Progress]:
@@ -213,11 +217,13 @@ def judge_unreported(
     facts: ServiceFacts, open_phases: Sequence[tuple[Run, PhaseProgress]]
 ) -> Iterator[ServiceProblem]:
     """Yield the phases that have long been open, although no aggregator that responds works on them."""
+    if not current_reports(facts):
+        return
     reported = {(run.label, phase["phase"]) for run, phase in open_phases}
     streams = {
         (run.state.payload, run.version.definition.phases[phase["phase"]].name) for run, phase in open_phases
     }
-    for run in running_runs(facts) if current_reports(facts) else ():
+    for run in running_runs(facts):
         for index in run.state.open_phases:
             definition, started = run.version.definition.phases[index], run.state.phase(index).started
             is_old = started is not None and facts.now - (started.deadline - definition.timeout_s) > GRACE_S

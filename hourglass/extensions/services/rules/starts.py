@@ -24,7 +24,6 @@ from hourglass.extensions.services.rules.common import (
     AT_RISK,
     GRACE_S,
     PUBLISH_ADVICE,
-    SHORT_NOTICE_S,
     UNHEALTHY,
     build_problem,
     has_open_stream,
@@ -32,6 +31,9 @@ from hourglass.extensions.services.rules.common import (
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.schedules import DAY_S, longest_stream_s, occurrences_per_day
+
+SHORT_NOTICE_S = 6 * 3_600
+"""The notice of a table's expiry on a chain whose tables have no known interval."""
 
 
 def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[ServiceProblem]:
@@ -81,8 +83,7 @@ def _judge_trigger(facts: ServiceFacts, trigger: Trigger, state: ServiceState) -
     schedule = trigger.schedule
     if not trigger.is_trusted:
         detail = f"The creator does not trust its schedule {schedule.schedule} to start executions."
-        advice = PUBLISH_ADVICE
-        yield build_problem(state, Reason.START_UNAUTHORIZED, detail, advice)
+        yield build_problem(state, Reason.START_UNAUTHORIZED, detail, PUBLISH_ADVICE)
     if (
         (limits := schedule.limits)
         and schedule.usage
@@ -139,9 +140,8 @@ def judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     """Yield a balance that cannot pay for a delivery, and gas deposits that will soon be empty."""
     # A running execution has locked the gas of its results, but not that of their delivery.
     has_deliveries = any(each.is_on_source and each.feed is None for each in facts.receivers)
-    for schedule in (
-        trigger.schedule for trigger in facts.triggers if has_deliveries and running_runs(facts)
-    ):
+    owes_delivery = has_deliveries and bool(running_runs(facts))
+    for schedule in (trigger.schedule for trigger in facts.triggers if owes_delivery):
         if (payer := schedule.sponsor) is None or schedule.usage is None:
             continue
         if payer.available < (cost_wei := max(1, DELIVERY_GAS * schedule.usage.gas_price_wei)):
