@@ -56,12 +56,17 @@ def explain_variable_reference(given: RawSettings, model: type[BaseModel], path:
     return f"refers to a variable, which is not expanded: {remedy}"
 
 
+def ends_in_unit(written: object) -> bool:
+    """Return True if a valid amount or duration is written with a unit."""
+    return str(written).rstrip()[-1:].isalpha()
+
+
 def _explain_bare_number(
     path: SettingPath, parsers: set[Callable[..., Any]], written: object, value: object
 ) -> str:
     if not isinstance(value, int):
         return ""
-    is_bare = not str(written).rstrip()[-1:].isalpha()
+    is_bare = not ends_in_unit(written)
     is_stake = parse_stake in parsers or (parse_amount in parsers and path[-1] == "min_stake")
     if is_stake and is_bare and 0 < value < SMALLEST_TOKEN:
         return (

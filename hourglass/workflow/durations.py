@@ -1,4 +1,4 @@
-"""Parses durations such as "1h30m" for decorators, CLI flags and settings."""
+"""Parses and formats durations such as "1h30m" for decorators, CLI flags and settings."""
 
 import re
 from datetime import timedelta
@@ -47,6 +47,11 @@ def whole_seconds(duration: object) -> int:
     if seconds.denominator != 1:
         raise ValueError("expected whole seconds, got a fraction of a second")
     return int(seconds)
+
+
+def exact_duration(seconds: int) -> str:
+    """Format a positive duration in the largest unit, up to days, that needs no rounding."""
+    return next(f"{seconds // UNITS[unit]}{unit}" for unit in "dhms" if seconds % UNITS[unit] == 0)
 
 
 def has_unit(text: str) -> bool:

@@ -11,7 +11,7 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.pay.locks import Lock
 from hourglass.operations.schedules.leftovers import Leftovers, read_leftovers
-from hourglass.operations.schedules.owned import OwnedAccount
+from hourglass.operations.schedules.owned import has_ended
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
@@ -40,7 +40,7 @@ async def find_ended_leftovers(
     context: Context, overviews: Sequence[ScheduleOverview]
 ) -> dict[Address, Leftovers]:
     """Return the leftovers of the ended schedules, or none with a warning if the search fails."""
-    ended = {each.schedule: each.owner for each in overviews if OwnedAccount.of_schedule(each).has_ended}
+    ended = {each.schedule: each.owner for each in overviews if has_ended(each)}
     try:
         return await read_leftovers(await context.chain(), ended)
     except ChainError as error:

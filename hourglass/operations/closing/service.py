@@ -43,7 +43,7 @@ async def close_workflows(
     plan with steps has been reported, and declines by raising an exception.
 
     Raises:
-        ConfigError: A name is unknown, there is no project, or the network lacks a contract that leads to money.
+        ConfigError: A name is unknown, there is no project, or the network lacks `schedules` or `deliveries`.
         ChainError: The source chain cannot be read. Other errors are in the outcome's `failures`.
     """
     require_contracts(payer.network)

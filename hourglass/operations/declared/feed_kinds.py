@@ -7,7 +7,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.keccak import keccak
 from hourglass.operations.arguments import resolve_phase
-from hourglass.operations.declared.terms import Term, bound_terms, exact_duration, format_stake
+from hourglass.operations.declared.terms import Term, bound_terms, format_stake
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import ConsumerDeployer
 from hourglass.operations.feeds.decimals import choose_decimals
@@ -27,6 +27,7 @@ from hourglass.operations.project.feed_settings import FeedConfig, decode_payloa
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
 from hourglass.workflow.series import alarm_plan_of, keyed_plan_of
 

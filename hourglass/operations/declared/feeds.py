@@ -21,7 +21,6 @@ from hourglass.operations.declared.terms import (
     describe_halts,
     describe_rules,
     describe_terms,
-    exact_duration,
     find_differences,
     format_stake,
     naming_settings,
@@ -47,6 +46,7 @@ from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
+from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.series import decode_continuous_metadata
 

@@ -1,10 +1,10 @@
 """Checks whether a feed would keep working with a version. No feed is read, because its chain may be unreachable."""
 
 from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed
-from hourglass.operations.declared.terms import exact_duration
 from hourglass.operations.feeds.bounds import parse_period
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
+from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.series import decode_continuous_metadata
 
 

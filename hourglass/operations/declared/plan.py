@@ -78,7 +78,7 @@ class Plan:
     dropped: set[ExecutionId] = field(default_factory=set)
     """The streams that the steps cancel, which therefore need no handover."""
     inheritances: dict[RuleKey, Inheritance] = field(default_factory=dict)
-    """What each edited trigger keeps from its old schedule."""
+    """The settings that each edited trigger keeps from its old schedule."""
     holds: dict[RuleKey, Step] = field(default_factory=dict)
     """The steps that directly precede the creation of a successor, until that creation is planned."""
     daily_limits: DailyLimits = field(default_factory=dict)

@@ -13,9 +13,8 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules
 from hourglass.operations.feeds.bounds import Bounds, recovery_time_s
 from hourglass.project.contract_addresses import PROJECT
+from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import Address
-
-UNITS = ((86_400, "d"), (3_600, "h"), (60, "m"), (1, "s"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,11 +26,6 @@ class Term:
     value: Any
     shown: str = ""
     """The value for a plan, or "" if the plan does not list it."""
-
-
-def exact_duration(seconds: int) -> str:
-    """Format a positive duration in the largest unit that needs no rounding."""
-    return next(f"{seconds // size}{unit}" for size, unit in UNITS if seconds % size == 0)
 
 
 def bound_terms(bounds: Bounds) -> list[Term]:

@@ -7,7 +7,6 @@ from hourglass.chain.schedule_marks import ScheduleMark
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
 from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
-from hourglass.operations.declared.terms import exact_duration
 from hourglass.operations.declared.trigger_diff import Declared, Trigger, Undeclared, compare
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.creating import (
@@ -18,7 +17,8 @@ from hourglass.operations.schedules.creating import (
     list_own_schedules,
 )
 from hourglass.operations.schedules.history import ScheduleHistory, read_schedule_history
-from hourglass.operations.schedules.owned import OwnedAccount
+from hourglass.operations.schedules.owned import has_ended
+from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import Schedule
 from hourglass.workflow.start_rules import MinimumAmountEvent
@@ -71,7 +71,7 @@ class OldSchedule:
     @property
     def has_ended(self) -> bool:
         """True if the schedule can start nothing more."""
-        return OwnedAccount.of_schedule(self.overview).has_ended
+        return has_ended(self.overview)
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,9 +126,7 @@ async def read_trigger_changes(
             surplus += [
                 replace(await _read_old(account, each), is_surplus=True)
                 for each in same
-                if each is not existing
-                and each.schedule not in matched
-                and not OwnedAccount.of_schedule(each).has_ended
+                if each is not existing and each.schedule not in matched and not has_ended(each)
             ]
             matched.update(each.schedule for each in same)
             rules.append(rule)
@@ -170,7 +168,7 @@ async def read_trigger_changes(
 
 
 def _will_serve(overview: ScheduleOverview) -> bool:
-    is_waiting = overview.is_paused and not OwnedAccount.of_schedule(overview).has_ended
+    is_waiting = overview.is_paused and not has_ended(overview)
     return can_start(overview) or is_waiting or is_held(overview.limits)
 
 
@@ -181,7 +179,7 @@ async def _read_undeclared(
     found = []
     for each in schedules:
         has_runs = each.limits is None or each.limits.runs > 0
-        if not OwnedAccount.of_schedule(each).has_ended:
+        if not has_ended(each):
             found.append(await _read_old(account, each))
         elif not has_runs and (follows_ended or is_held(each.limits)):
             old = await _read_old(account, each)

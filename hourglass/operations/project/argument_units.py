@@ -9,7 +9,7 @@ from hourglass.workflow.phase_arguments import PERCENT, parse_threshold
 
 
 class Unit(Enum):
-    """What an integer counts. The value is the remedy for a value of another kind."""
+    """The unit of an integer argument. The value is the remedy for a value of another kind."""
 
     SECONDS = f"write a duration with its unit, such as {EXAMPLES}"
     BASIS_POINTS = "write a share with its percent sign, such as 10%"

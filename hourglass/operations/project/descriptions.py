@@ -9,10 +9,10 @@ from hourglass.operations.project.argument_units import SOURCE, SUBSCRIPTION, Un
 from hourglass.operations.project.named_arguments import Parameter, setting_name, struct_name
 from hourglass.operations.project.policies import LOCAL_DELAY_S
 from hourglass.operations.project.policy_settings import PolicyConfig
+from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import WORD_BYTES
 
 PAYLOADS = {bytes(keccak(b"")): "only the empty payload", bytes(WORD_BYTES): "any payload"}
-TIME_UNITS = ((86_400, "d"), (3_600, "h"), (60, "m"), (1, "s"))
 
 
 def describe_policy(policy: PolicyConfig, owner: object, is_local: bool) -> list[str]:
@@ -68,5 +68,5 @@ def _format_integer(value: int, unit: Unit | None) -> str:
     if unit is Unit.STAKE:
         return f"{value} wei" if value < 10**12 else f"{format_units(value, ETHER_DECIMALS)} ether"
     if unit is Unit.SECONDS and value:
-        return next(f"{value // size}{symbol}" for size, symbol in TIME_UNITS if value % size == 0)
+        return exact_duration(value)
     return str(value)

@@ -4,7 +4,7 @@ from typing import Self
 
 from pydantic import Field, ModelWrapValidatorHandler, PrivateAttr, field_validator, model_validator
 
-from hourglass.settings.doubts import SMALLEST_TOKEN
+from hourglass.settings.doubts import SMALLEST_TOKEN, ends_in_unit
 from hourglass.settings.quantities import DurationWithUnit, Share, Stake
 from hourglass.settings.types import StrictModel
 
@@ -64,7 +64,7 @@ class PolicyConfig(StrictModel):
     def _record_stake_unit(cls, given: object, handler: ModelWrapValidatorHandler[Self]) -> Self:
         policy = handler(given)
         if isinstance(given, dict) and policy.min_stake and policy.min_stake < SMALLEST_TOKEN:
-            policy._has_stake_unit = str(given["min_stake"]).rstrip()[-1:].isalpha()
+            policy._has_stake_unit = ends_in_unit(given["min_stake"])
         return policy
 
     @field_validator("delay")

@@ -40,7 +40,7 @@ from hourglass.operations.schedules.funding import (
     warn_about_funding,
 )
 from hourglass.operations.schedules.history import read_schedule_history
-from hourglass.operations.schedules.owned import OwnedAccount, is_closed
+from hourglass.operations.schedules.owned import has_ended, is_closed
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.operations.schedules.sponsoring import (
     NO_DAILY_LIMIT,
@@ -525,7 +525,7 @@ def can_start(overview: ScheduleOverview) -> bool:
 def by_preference(schedules: Sequence[ScheduleOverview]) -> list[ScheduleOverview]:
     """Return the schedules that can start, oldest first, and then the empty, paused and ended ones, newest first."""
     idle = [each for each in reversed(schedules) if not can_start(each)]
-    idle.sort(key=lambda each: (not is_active(each), OwnedAccount.of_schedule(each).has_ended))
+    idle.sort(key=lambda each: (not is_active(each), has_ended(each)))
     return [*filter(can_start, schedules), *idle]
 
 

@@ -76,8 +76,9 @@ async def _read_logs(chain: EvmChain, schedule: Address, event: str, first: Bloc
 
 
 def _decode_limits(log: ChainLog) -> SpendingLimits:
-    words = (log.data[start : start + WORD_BYTES] for start in range(0, len(log.data), WORD_BYTES))
-    return SpendingLimits(*(int.from_bytes(word, "big") for word in words))
+    decoded = load_contract("TimedSchedule").event(list(log.topics), log.data)
+    assert decoded is not None
+    return SpendingLimits(*decoded[1]["limits"])
 
 
 async def _read_mark(chain: EvmChain, creation: ChainLog) -> ScheduleMark | None:

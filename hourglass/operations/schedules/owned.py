@@ -36,9 +36,14 @@ class OwnedAccount:
     @classmethod
     def of_schedule(cls, overview: ScheduleOverview) -> "OwnedAccount":
         """Return the account of a schedule."""
-        has_runs = overview.limits is None or overview.limits.runs > 0
-        may_start = overview.is_for_events or overview.is_paused or overview.next_at is not None
-        return cls(overview.schedule, not (has_runs and may_start), overview)
+        return cls(overview.schedule, has_ended(overview), overview)
+
+
+def has_ended(overview: ScheduleOverview) -> bool:
+    """Return True if a schedule can start nothing more. A paused schedule has not ended."""
+    has_runs = overview.limits is None or overview.limits.runs > 0
+    may_start = overview.is_for_events or overview.is_paused or overview.next_at is not None
+    return not (has_runs and may_start)
 
 
 def is_closed(limits: SpendingLimits | None) -> bool:
