@@ -12,14 +12,9 @@ from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.endpoints.advice import Advise, with_error_advice
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.errors import RevertedError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
-from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
-
-MAX_SENDS = 2
-"""The most transactions that a command pays for one call. A contract can pass every simulation and still revert."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -42,26 +37,11 @@ class ReportingSender(TransactionSender):
         """Report the call, and send it as `TransactionSender` does."""
         assert isinstance(self.chain, EvmChain)
         self.progress.sending(call, self.chain)
+        # `slots=True` recreates the class, which breaks `super()` without arguments.
         with with_error_advice(self.advise):
-            receipt = await self._send_again_if_reverted(call, cause)
+            receipt = await TransactionSender.send(self, call, cause)
         self.progress.mined(call, self.chain, receipt)
         return receipt
-
-    async def _send_again_if_reverted(self, call: Call, cause: TransactionCause) -> Receipt:
-        """Send a call, and repeat it if it reverts on chain but passes a new simulation.
-
-        Gas is estimated after the pending transactions, but a block may order them differently. The call then pays for
-        storage that they would have created, and can run out of gas. A node's jobs have retries of their own.
-        """
-        for _ in range(MAX_SENDS - 1):
-            try:
-                # `slots=True` recreates the class, which breaks `super()` without arguments.
-                return await TransactionSender.send(self, call, cause)
-            except RevertedError as error:
-                if not error.was_mined or error.reason is not Reason.TRANSACTION_REVERTED:
-                    raise
-                self.progress.note(f"! {error.detail} The call would succeed now, so it is sent again.")
-        return await TransactionSender.send(self, call, cause)
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,6 +43,20 @@ class GasEstimates:
     async def estimate_gas(self, call: "Call", sender: Address, after_pool: bool = False) -> int:
         """Estimate the gas that a call needs. Raises RevertedError if the call would revert.
 
+        With `after_pool`, the estimate also covers a block that puts the call before the pending transactions. The call
+        then pays for storage that they would have created. Single-use calls, such as results and deliveries, skip this
+        second estimate: nodes send them often, and can safely send them again.
+        """
+        gas = await self._estimate_at(call, sender, "pending" if after_pool else "latest")
+        if after_pool and not call.is_single_use:
+            # A call that depends on a pending transaction reverts without it.
+            with suppress(RevertedError):
+                gas = max(gas, await self._estimate_at(call, sender, "latest"))
+        return gas
+
+    async def _estimate_at(self, call: "Call", sender: Address, at: str) -> int:
+        """Estimate a call's gas in the state that the block tag `at` names. Raises RevertedError.
+
         `eth_estimateGas` runs a call about ten times to find the minimum, which costs 30 ms of pairings for a
         certificate. The state machine's `batch` function (one run) or `eth_createAccessList` (two runs) is therefore
         preferred; the gas limit gets a margin anyway.
@@ -57,7 +71,6 @@ class GasEstimates:
         from hourglass.chain.calls import CallContract, SubmitPhaseResult, Trigger
         from hourglass.chain.transactions.batches import standalone_gas
 
-        at = "pending" if after_pool else "latest"
         outcomes = (
             await self._simulate_gas_per_call([call], sender, at)
             if isinstance(call, SubmitPhaseResult)

@@ -1,4 +1,4 @@
-"""A command's transaction can be mined in another state than the one for which its gas was estimated."""
+"""A block can put a command's transaction before or after those that were pending when its gas was estimated."""
 
 import asyncio
 
@@ -12,8 +12,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.registration import register
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.client import SpendingLimits, open_schedules
-from hourglass.operations.payer import MAX_SENDS, ReportingSender
-from hourglass.operations.progress import Progress
+from hourglass.operations.payer import ReportingSender
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.identifiers import Address
@@ -22,16 +21,13 @@ from hourglass.workflow.schedules import build_schedule
 ETHER = 10**18
 TARGET = Address(b"\x77" * 20)
 CALL = CallContract(TARGET, b"\x01")
-STOP, REVERT, WRITE_A_SLOT = "0x00", "0x5f5ffd", "0x60015f55"
+LOW_TIP, HIGH_TIP = 0, 100 * 10**9
+# Without calldata, each of these programs sets slot 0. With calldata, it does what its name says.
+SETTER = "0x3660095760015f55005b"
+WRITE_SLOT_0 = SETTER + "60025f55"
+COPY_SLOT_0 = SETTER + "5f54600155"
+REQUIRE_SLOT_0 = SETTER + "5f546012575f5ffd5b"
 REVERT_IF_GAS_HAS_A_PRICE = "0x3a600557005b5f5ffd"
-
-
-class Notes(Progress):
-    def __init__(self):
-        self.lines = []
-
-    def note(self, text):
-        self.lines.append(text)
 
 
 @pytest.fixture
@@ -44,33 +40,38 @@ async def world(shared_chain):
             schedules=str(deployed.schedules),
         )
         async with EvmChain.connect(config) as chain:
-            sender = ReportingSender(chain, deployed.admin, timeout_s=TIMEOUT_S, progress=Notes())
-            try:
-                yield anvil, await open_schedules(chain, config), sender
-            finally:
-                await anvil.set_automine(True)
+            sender = ReportingSender(chain, deployed.admin, timeout_s=TIMEOUT_S)
+            yield anvil, await open_schedules(chain, config), sender
 
 
-async def until_pending(anvil, count):
-    async def is_there():
-        return int((await anvil.request("txpool_status"))["pending"], 16) == count
-
-    await eventually(is_there, f"{count} pending transactions")
-
-
-async def send_while_the_target_changes(anvil, sender, code):
-    await anvil.request("anvil_setCode", str(TARGET), STOP)
+async def send_beside(anvil, sender, call, other, tip_wei, is_dropped=False):
+    """Send `call` while a third party's `other` is pending, and mine one block. Anvil orders a block by tips."""
+    await anvil.fund(THIRD_PARTY.address, ETHER)
     await anvil.set_automine(False)
-    sending = asyncio.create_task(sender.send(CALL))
-    await until_pending(anvil, 1)
-    await anvil.request("anvil_setCode", str(TARGET), code)
+    await anvil.request("anvil_impersonateAccount", str(THIRD_PARTY.address))
+    transaction = {
+        "from": str(THIRD_PARTY.address),
+        "to": str(other.to),
+        "data": "0x" + other.data.hex(),
+        "gas": hex(2_000_000),
+        "maxPriorityFeePerGas": hex(tip_wei),
+        "maxFeePerGas": hex(tip_wei + 2 * (await sender.quote_fees()).base_fee_wei),
+    }
+    tx_hash = await anvil.request("eth_sendTransaction", transaction)
+    sending = asyncio.create_task(sender.send(call))
+
+    async def are_both_pending():
+        return sending.done() or int((await anvil.request("txpool_status"))["pending"], 16) == 2
+
+    await eventually(are_both_pending, "two pending transactions")
+    if is_dropped:
+        await anvil.request("anvil_dropTransaction", tx_hash)
     await anvil.mine()
-    await anvil.set_automine(True)
     return await sending
 
 
-async def test_start_now_succeeds_although_it_overtakes_the_schedules_first_start(world):
-    """The estimate assumes that the pending start has paid for the storage that both starts write."""
+@pytest.mark.parametrize("is_dropped", [False, True], ids=["same block", "never mined"])
+async def test_start_now_overtakes_a_schedules_first_start_and_one_execution_runs(world, is_dropped):
     anvil, schedules, sender = world
     me, workflow = sender.account.address, Workflow("service", operator_set=1, threshold="66.67%")
 
@@ -84,51 +85,30 @@ async def test_start_now_succeeds_although_it_overtakes_the_schedules_first_star
         schedules.build_create_timed_schedule_call(me, "service", build_schedule("1s"), limits, now, ETHER)
     )
     schedule = await schedules.latest_schedule_of_owner(me)
-    await anvil.fund(THIRD_PARTY.address, ETHER)
     await anvil.increase_time(5)
-    await anvil.set_automine(False)
-    await anvil.request("anvil_impersonateAccount", str(THIRD_PARTY.address))
-    start = {
-        "from": str(THIRD_PARTY.address),
-        "to": str(schedule),
-        "data": "0x" + schedules.build_owner_call(schedule, "start").data.hex(),
-        "gas": hex(2_000_000),
-        "maxPriorityFeePerGas": "0x0",
-    }
-    await anvil.request("eth_sendTransaction", start)
-    sending = asyncio.create_task(sender.send(schedules.build_owner_call(schedule, "startNow")))
-    await until_pending(anvil, 2)
-    await anvil.mine()
-    await anvil.set_automine(True)
+    start_now, start = (schedules.build_owner_call(schedule, name) for name in ("startNow", "start"))
 
-    assert (await sending).succeeded
-    (note,) = sender.progress.lines
-    assert "sent again" in note
+    assert (await send_beside(anvil, sender, start_now, start, LOW_TIP, is_dropped)).succeeded
+    assert [run.outcome for run in await schedules.latest_runs(schedule, 10)].count("started") == 1
 
 
-async def test_a_call_that_became_dearer_is_sent_again_and_acts_once(world):
+@pytest.mark.parametrize(
+    ("code", "tip_wei"),
+    [(WRITE_SLOT_0, LOW_TIP), (COPY_SLOT_0, HIGH_TIP), (REQUIRE_SLOT_0, HIGH_TIP)],
+    ids=["dearer before the other", "dearer after the other", "possible only after the other"],
+)
+async def test_the_gas_limit_covers_either_order(world, code, tip_wei):
     anvil, _, sender = world
-    before = await sender.chain.mined_nonce(sender.account.address)
-    assert (await send_while_the_target_changes(anvil, sender, WRITE_A_SLOT)).succeeded
-    assert int(await anvil.request("eth_getStorageAt", str(TARGET), "0x0", "latest"), 16) == 1
-    assert await sender.chain.mined_nonce(sender.account.address) == before + 2
+    await anvil.request("anvil_setCode", str(TARGET), code)
+    assert (await send_beside(anvil, sender, CALL, CallContract(TARGET, b""), tip_wei)).succeeded
 
 
-async def test_a_call_that_now_reverts_is_not_sent_again(world):
-    anvil, _, sender = world
-    before = await sender.chain.mined_nonce(sender.account.address)
-    with pytest.raises(RevertedError) as refused:
-        await send_while_the_target_changes(anvil, sender, REVERT)
-    assert refused.value.was_mined
-    assert await sender.chain.mined_nonce(sender.account.address) == before + 1
-    assert sender.progress.lines == []
-
-
-async def test_a_call_that_succeeds_only_in_simulation_costs_a_bounded_number_of_transactions(world):
+async def test_a_call_that_reverts_on_chain_gets_no_second_nonce(world):
+    """After a reorg, both transactions could succeed."""
     anvil, _, sender = world
     await anvil.request("anvil_setCode", str(TARGET), REVERT_IF_GAS_HAS_A_PRICE)
     before = await sender.chain.mined_nonce(sender.account.address)
     with pytest.raises(RevertedError) as refused:
         await sender.send(CALL)
     assert (refused.value.reason, refused.value.was_mined) == (Reason.TRANSACTION_REVERTED, True)
-    assert await sender.chain.mined_nonce(sender.account.address) == before + MAX_SENDS
+    assert await sender.chain.mined_nonce(sender.account.address) == before + 1
