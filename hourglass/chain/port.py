@@ -351,7 +351,8 @@ class Chain(Protocol):
     async def estimate_gas(self, call: "Call", sender: Address, after_pool: bool = False) -> int:
         """Estimate the gas for a call at the latest block, or after pending transactions if `after_pool` is set.
 
-        Raises RevertedError if the call would revert.
+        With `after_pool`, the gas of a call that is not single-use also suffices before those transactions. Raises
+        RevertedError if the call would revert.
         """
         ...
 

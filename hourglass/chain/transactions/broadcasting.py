@@ -138,6 +138,9 @@ class Broadcaster:
                 await self._send(tracked, last.call, last.plan)
             detail = f"The transaction's fee is already at the limit of {format_gwei(max_fee)}."
             raise ChainError(Reason.FEE_TOO_LOW, detail)
+        if last is not None and call is not None and last.call == call and not call.is_single_use:
+            # Only the first estimate covers the pending transactions. A new one would include this call among them.
+            fee_plan = replace(fee_plan, gas_limit=max(fee_plan.gas_limit, last.plan.gas_limit))
         try:
             await self._replace(tracked, call, fee_plan, quote, is_urgent)
         except ChainError as error:

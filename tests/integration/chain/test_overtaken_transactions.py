@@ -44,7 +44,11 @@ async def world(shared_chain):
             yield anvil, await open_schedules(chain, config), sender
 
 
-async def send_beside(anvil, sender, call, other, tip_wei, is_dropped=False):
+def count_replacements(sender):
+    return sum(len(tracked.transactions[1:]) for tracked in sender.nonces.open.values())
+
+
+async def send_beside(anvil, sender, call, other, tip_wei, is_dropped=False, replacements=0):
     """Send `call` while a third party's `other` is pending, and mine one block. Anvil orders a block by tips."""
     await anvil.fund(THIRD_PARTY.address, ETHER)
     await anvil.set_automine(False)
@@ -64,6 +68,7 @@ async def send_beside(anvil, sender, call, other, tip_wei, is_dropped=False):
         return sending.done() or int((await anvil.request("txpool_status"))["pending"], 16) == 2
 
     await eventually(are_both_pending, "two pending transactions")
+    await eventually(lambda: count_replacements(sender) >= replacements, "a higher fee")
     if is_dropped:
         await anvil.request("anvil_dropTransaction", tx_hash)
     await anvil.mine()
@@ -101,6 +106,14 @@ async def test_the_gas_limit_covers_either_order(world, code, tip_wei):
     anvil, _, sender = world
     await anvil.request("anvil_setCode", str(TARGET), code)
     assert (await send_beside(anvil, sender, CALL, CallContract(TARGET, b""), tip_wei)).succeeded
+
+
+async def test_a_replacement_with_a_higher_fee_keeps_the_gas_limit(world):
+    anvil, _, sender = world
+    await anvil.request("anvil_setCode", str(TARGET), COPY_SLOT_0)
+    sender.nonces.fee_bump_after_s = sender.nonces.poll_interval_s
+    other = CallContract(TARGET, b"")
+    assert (await send_beside(anvil, sender, CALL, other, HIGH_TIP, replacements=1)).succeeded
 
 
 async def test_a_call_that_reverts_on_chain_gets_no_second_nonce(world):
