@@ -39,7 +39,7 @@ class _OtherChainReads(ChainReads):
     async def _fetch_pinned_block(self) -> Block:
         if self._header is None:
             choose = self.other.recent_head if self.point.is_latest else self.other.block_at
-            self._header = await choose(self.point.at.time)
+            return self._pin(await choose(self.point.at.time))
         return self._header
 
 

@@ -17,6 +17,7 @@ from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.workflow.block_header import BlockHeader
 from hourglass.workflow.chain_reads import ChainReadError, ContractError, SeenEvent
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 
@@ -45,6 +46,12 @@ T = TypeVar("T")
 def to_seen_event(log: ChainLog) -> SeenEvent:
     """Convert a chain log to the event type that handlers receive."""
     return SeenEvent(log.emitter, log.topics, log.data, log.block, log.log_index, log.tx_hash)
+
+
+def to_block_header(block: Block) -> BlockHeader:
+    """Convert a header to the type that handlers receive."""
+    amounts = block.base_fee_wei, block.gas_used, block.gas_limit
+    return BlockHeader(block.number, block.hash, block.parent_hash, block.timestamp, *amounts)
 
 
 @dataclass(slots=True)
@@ -97,6 +104,11 @@ class ChainReads:
             return block
 
         return await self._read_with_retries(unchanged)
+
+    async def header(self) -> BlockHeader:
+        """Return the header of the pinned block, whose hash selects the state of every read."""
+        self.point.on_read()
+        return to_block_header(await self.pinned_block())
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
@@ -167,7 +179,7 @@ class ChainReads:
                         return await read(await self._fetch_pinned_block())
                     except RevertedError as error:
                         self.budget.count_bytes(len(error.data))
-                        raise ContractError(error.detail) from error
+                        raise ContractError(error.detail, data=error.data) from error
                     except ChainError as error:
                         failed = error
                     if failed.reason is Reason.ENDPOINT_REFUSED and RESPONSE_TOO_LONG in failed.detail:
@@ -199,7 +211,12 @@ class ChainReads:
                 raise ChainError(
                     Reason.ENDPOINT_LAGS, f"Block {at.block} does not have {confirmations} confirmations yet."
                 )
-            self._header = found
+            return self._pin(found)
+        return self._header
+
+    def _pin(self, found: Block) -> Block:
+        """Keep the first header for all reads, because concurrent reads may have fetched headers of two forks."""
+        self._header = self._header or found
         return self._header
 
     async def _require_canonical(self, block: Block) -> None:

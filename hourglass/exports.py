@@ -5,6 +5,7 @@ from hourglass.workflow.alarms import Found
 from hourglass.workflow.approval_encoding import contract_approval
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.block_header import BlockHeader
 from hourglass.workflow.calls import Call
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError, SeenEvent
 from hourglass.workflow.context import Context, EarlyStop, NoResultError, TaskContext
@@ -69,6 +70,7 @@ from hourglass.workflow.votes import VoteTally, tally_votes, vote_counts, weight
 
 __all__ = [
     "Address",
+    "BlockHeader",
     "Bytes32",
     "Call",
     "ChainReadError",

@@ -47,6 +47,7 @@ SECTIONS = (
         (
             hourglass.Context,
             hourglass.ChainReader,
+            hourglass.BlockHeader,
             hourglass.SeenEvent,
             hourglass.Series,
             hourglass.Latest,

@@ -60,6 +60,7 @@ def decode_block(header: Json) -> Block:
         _from_hex(header["parentHash"]),
         ChainTime(timestamp),
         read_bloom(header.get("logsBloom")),
+        *(int(header.get(name) or "0x0", 16) for name in ("baseFeePerGas", "gasUsed", "gasLimit")),
     )
 
 

@@ -50,6 +50,9 @@ class Block:
     timestamp: ChainTime
     log_bloom: int = field(default=0, compare=False, repr=False)
     """The block's logs Bloom filter, or 0 if it is unknown."""
+    base_fee_wei: int = field(default=0, compare=False, repr=False)
+    gas_used: int = field(default=0, compare=False, repr=False)
+    gas_limit: int = field(default=0, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from agent.chain_reads import ReadBudget
+from hourglass.common.keccak import keccak
 from hourglass.workflow.abi_signatures import (
     SELECTOR_BYTES,
     FunctionSignature,
@@ -23,8 +24,9 @@ from hourglass.workflow.abi_signatures import (
     parse_function_signature,
     topics_match,
 )
+from hourglass.workflow.block_header import BlockHeader
 from hourglass.workflow.chain_reads import ContractError, SeenEvent
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, to_address
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, to_address
 
 ContractSpec = int | Mapping[str, Any]
 """The description of one mocked address. For a contract, it maps signatures to return values or events. For a plain
@@ -65,7 +67,8 @@ class StubContract:
             try:
                 value = value(*parsed_function.decode_arguments(data))
             except Exception as error:
-                raise ContractError(f"the call reverted: {error}") from error
+                revert_data = error.data if isinstance(error, ContractError) else b""
+                raise ContractError(f"the call reverted: {error}", data=revert_data) from error
         return parsed_function.encode_return_data(value)
 
 
@@ -118,6 +121,12 @@ class StubChain:
     contracts: Mapping[Address, StubContract]
     block: BlockNumber
     budget: ReadBudget = field(default_factory=ReadBudget)
+    time: int = 0
+
+    async def header(self) -> BlockHeader:
+        """Return a header whose hashes follow from the block's number."""
+        own, parent = (keccak(str(number).encode()) for number in (self.block, self.block - 1))
+        return BlockHeader(self.block, own, parent, ChainTime(self.time))
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """The contract's return data; empty if there is no contract."""

@@ -139,7 +139,7 @@ def _build_chain_reader(
     block: BlockNumber,
     time: ChainTime,
 ) -> ChainReader:
-    source, declared = StubChain(build_mock_contracts(chain), block), phase.permissions.chains
+    source, declared = StubChain(build_mock_contracts(chain), block, time=time), phase.permissions.chains
     others = StubChains(declared, build_mock_chains(chains, declared), source, time)
     return ChainReader(block, time, source, open_chain=others)
 

@@ -68,7 +68,7 @@ class MockChain:
         try:
             return self.contracts[to].call(data) if to in self.contracts else b""
         except ContractError as error:
-            raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
+            raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error), error.data) from error
 
     async def balance_at(self, account: Address, block: Block) -> int:
         """Return an account's mocked balance, or 0."""

@@ -5,13 +5,15 @@ serves them with `serve_chain_read`.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from datetime import timedelta
 from typing import Any, Protocol, TypeVar
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow import abi_signatures
+from hourglass.workflow.block_header import BlockHeader
+from hourglass.workflow.calls import Call
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, to_address
 
@@ -82,7 +84,14 @@ class ContractError(Exception):
 
     The outcome is the same for every operator that reads the same block, so a handler may catch this error and
     continue.
+
+    Attributes:
+        data: The revert data, which starts with a custom error's selector. It is empty if there is none.
     """
+
+    def __init__(self, *args: object, data: bytes = b"") -> None:
+        super().__init__(*args)
+        self.data = data
 
 
 class ChainReadError(HandlerError):
@@ -99,6 +108,10 @@ class ChainSource(Protocol):
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract and return the raw return data, which is empty if there is no contract."""
+        ...
+
+    async def header(self) -> BlockHeader:
+        """Return the header of the block that this source reads."""
         ...
 
     async def balance(self, account: Address) -> int:
@@ -185,6 +198,46 @@ class ChainReader:
         opened = await named._record_failure(self.open_chain(chain_id))
         return replace(named, block=opened.block, time=opened.time, source=opened.source)
 
+    async def header(self) -> BlockHeader:
+        """Return the header of the block whose state this reader reads. This does not count as a read.
+
+        Raises:
+            ChainReadError: The agent could not fetch the header.
+        """
+        return await self._record_failure(self.source.header())
+
+    async def read(self, call: Call) -> Any:
+        """Make a call with `eth_call`, and decode its result. Nothing is sent, and no state changes.
+
+        Args:
+            call: The call. If it has a `chain_id`, it is read on that chain as by `on`, and otherwise on this
+                reader's chain.
+
+        Returns:
+            The return value, or a tuple if there are several.
+
+        Raises:
+            ContractError: The call reverted, or its return data does not match the declaration.
+            ChainReadError: The agent could not perform the read.
+            TypeError: `call` is not a `Call`.
+        """
+        if not isinstance(call, Call):
+            raise TypeError(f"expected a call such as `token.totalSupply()`, not {type(call).__name__}")
+        if call.chain_id is not None and call.chain_id != self._chain_id:
+            return await (await self.on(call.chain_id)).read(call)
+        try:
+            data = await self._record_failure(self.source.call(call.to, call.data))
+        except ContractError as error:
+            if not error.data:
+                raise
+            raise ContractError(call.describe_revert(error.data), data=error.data) from None
+        try:
+            return call.decode_result(data)
+        except ValueError as error:
+            name = "the call" if call.function is None else call.function.signature
+            problem = "nothing" if not data else f"another type: {error}"
+            raise ContractError(f"{name} on {call.to} returned {problem}") from error
+
     async def call(self, contract: Address | bytes | str, function: str, *arguments: Any) -> Any:
         """Call a contract function with `eth_call`.
 
@@ -208,12 +261,7 @@ class ChainReader:
             ```
         """
         to, signature = to_address(contract), abi_signatures.parse_function_signature(function)
-        data = await self._record_failure(self.source.call(to, signature.encode_calldata(arguments)))
-        try:
-            return signature.decode_return_data(data)
-        except ValueError as error:
-            problem = "nothing" if not data else f"another type: {error}"
-            raise ContractError(f"{signature.signature} on {to} returned {problem}") from error
+        return await self.read(Call(to, signature.encode_calldata(arguments), function=signature))
 
     async def balance(self, account: Address | bytes | str) -> int:
         """Read an account's ether balance.
@@ -314,6 +362,11 @@ class RemoteChainSource:
         """Forward a contract call to the agent."""
         return bytes(await self._request("call", bytes(to), data))
 
+    async def header(self) -> BlockHeader:
+        """Request the block's header from the agent."""
+        number, own, parent, time, *amounts = await self._request("header")
+        return BlockHeader(number, own, parent, time, *map(int, amounts))
+
     async def balance(self, account: Address) -> int:
         """Forward a balance query to the agent."""
         return int.from_bytes(await self._request("balance", bytes(account)), "big")
@@ -332,8 +385,8 @@ class RemoteChainSource:
         match await self.send_request([*self.prefix, *request]):
             case {"value": value}:
                 return value
-            case {"refused": str(detail)}:
-                raise ContractError(detail)
+            case {"refused": str(detail), "data": bytes(data)}:
+                raise ContractError(detail, data=data)
             case {"reason": str(code), "detail": str(detail)}:
                 raise ChainReadError(reason_by_code(code) or Reason.HANDLER_FAILED, detail)
             case other:
@@ -356,7 +409,7 @@ async def serve_chain_read(
                 source, request = (await open_chain(chain_id)).source, read
         return {"value": await _perform_read(source, request)}
     except ContractError as error:
-        return {"refused": str(error)}
+        return {"refused": str(error), "data": error.data}
     except ChainReadError as error:
         return {"reason": error.reason.code, "detail": detail_of(error)}
 
@@ -376,6 +429,9 @@ async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
     match request:
         case ["call", bytes(to), bytes(data)]:
             return await source.call(Address(to), data)
+        case ["header"]:
+            fields = astuple(await source.header())
+            return [*fields[:4], *map(str, fields[4:])]
         case ["balance", bytes(account)]:
             # msgpack has no 256-bit integers.
             return (await source.balance(Address(account))).to_bytes(WORD_BYTES, "big")

@@ -99,8 +99,9 @@ def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
 
 
 def comparable_header(block: Any) -> dict[str, Any]:
-    """Return the fields that identify a block."""
-    return _lowercase_fields(block, ("number", "hash", "parentHash", "timestamp"))
+    """Return the fields that identify a block, and the amounts that handlers read."""
+    amounts = {name: block[name] for name in ("baseFeePerGas", "gasUsed", "gasLimit") if block.get(name)}
+    return _lowercase_fields(block, ("number", "hash", "parentHash", "timestamp", *amounts))
 
 
 def comparable_simulation(blocks: Any) -> tuple[list[str | None], ...]:

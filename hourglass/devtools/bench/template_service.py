@@ -9,9 +9,12 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from agent.chain_reads import ChainReads
+from agent.read_point import ReadBlock, ReadPoint
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.bls.signatures import default_backend, sign
@@ -29,7 +32,7 @@ from hourglass.chain.create2 import deploy_if_missing
 from hourglass.chain.fees import gas_deposits
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.pools import Pools, PoolTable
-from hourglass.chain.port import Block, PhaseView
+from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
 from hourglass.cli.local.feeds import register_with_feeds
@@ -63,7 +66,7 @@ from hourglass.testing.handlers import context_for
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.chain_reads import ChainReader, SeenEvent
+from hourglass.workflow.chain_reads import ChainReader
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
@@ -293,7 +296,10 @@ class Execution:
     async def _run_handler(self, phase: Phase[Any], results: Mapping[Phase[Any], Any]) -> bytes:
         chain = self.service.chain
         head = await chain.head()
-        reader = ChainReader(head.number, head.timestamp, _BlockReads(chain, head))
+        at = ReadBlock(head.number, head.timestamp)
+        reader = ChainReader(
+            head.number, head.timestamp, ChainReads(ReadPoint(chain, at, known_header=head), inf)
+        )
         context = replace(context_for(phase, results=results), reader=reader)
         return phase.value_type.encode(await phase.handler(context))
 
@@ -335,26 +341,6 @@ class Execution:
             for operator, key in zip(self.service.operators, KEYS, strict=True)
         }
         return certify(self.table, message, signatures, backend)
-
-
-@dataclass(frozen=True, slots=True)
-class _BlockReads:
-    """The chain reads of the templates' handlers, none of which reads events."""
-
-    chain: EvmChain
-    block: Block
-
-    async def call(self, to: Address, data: bytes) -> bytes:
-        return await self.chain.call_at_block(to, data, self.block)
-
-    async def balance(self, account: Address) -> int:
-        return await self.chain.balance_at(account, self.block)
-
-    async def logs(self, *_filter: object) -> tuple[SeenEvent, ...]:
-        raise NotImplementedError("the benchmark serves no events to handlers")
-
-    async def count_recent_blocks(self, _seconds: int) -> int:
-        raise NotImplementedError("the benchmark serves no events to handlers")
 
 
 @asynccontextmanager

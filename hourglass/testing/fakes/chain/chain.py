@@ -332,7 +332,7 @@ class MemoryChain:
         try:
             return b"" if contract is None else contract.call(data)
         except ContractError as error:
-            raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
+            raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error), error.data) from error
 
     async def is_contract_approval_valid(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None

@@ -210,7 +210,9 @@ class Ledger:
         number, time = BlockNumber(parent.header.number + 1), ChainTime(parent.header.timestamp + after_s)
         included = self._executable_transactions()
         parts = parent.header.hash + b"".join(transaction.tx_hash for transaction in included)
-        header = Block(number, self._block_hash(parts, time), parent.header.hash, time)
+        header = Block(
+            number, self._block_hash(parts, time), parent.header.hash, time, base_fee_wei=self.base_fee_wei
+        )
         state, nonces = parent.state, dict(parent.nonces)
         events: list[LoggedEvent] = []
         deliveries: list[LoggedDeliveryEvent] = []
