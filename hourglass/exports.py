@@ -1,19 +1,21 @@
 """The public names of the `hourglass` package, which `hourglass/__init__.py` imports lazily."""
 
+from typing import TYPE_CHECKING
+
 from hourglass.project.contract_addresses import contract_address
+from hourglass.project.contract_objects import contract
 from hourglass.workflow.alarms import Found
 from hourglass.workflow.approval_encoding import contract_approval
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.block_header import BlockHeader
-from hourglass.workflow.calls import Call
+from hourglass.workflow.calls import Call, Contract
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError, SeenEvent
 from hourglass.workflow.context import Context, EarlyStop, NoResultError, TaskContext
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.feed_updates import moved_by
 from hourglass.workflow.field_reducers import by_element, by_field, by_majority, common_items
 from hourglass.workflow.http import HttpRefusedError
-from hourglass.workflow.identifiers import Address
 from hourglass.workflow.keyed.keys import key_id
 from hourglass.workflow.merkle import merkle_proof, merkle_root, merkle_root_of
 from hourglass.workflow.reducers import (
@@ -68,6 +70,12 @@ from hourglass.workflow.triggers import (
 from hourglass.workflow.value_codecs import decode_struct, encode_struct
 from hourglass.workflow.votes import VoteTally, tally_votes, vote_counts, weighted_vote, weighted_vote_with
 
+if TYPE_CHECKING:
+    # Type checkers see one address type, as `isinstance` does.
+    from hourglass.workflow.identifiers import Address
+else:
+    from hourglass.workflow.addresses import AuthorAddress as Address
+
 __all__ = [
     "Address",
     "BlockHeader",
@@ -78,6 +86,7 @@ __all__ = [
     "Condition",
     "Consumer",
     "Context",
+    "Contract",
     "ContractError",
     "EarlyStop",
     "Found",
@@ -111,6 +120,7 @@ __all__ = [
     "chain_event",
     "common_items",
     "concatenation",
+    "contract",
     "contract_address",
     "contract_approval",
     "data_hash",

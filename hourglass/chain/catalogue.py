@@ -10,7 +10,7 @@ from importlib import resources
 from typing import Any
 
 from hourglass.chain.codec import SELECTOR_BYTES, Contract
-from hourglass.workflow.abi import parse_parameter_lists
+from hourglass.workflow.abi_signatures import parse_function_signature
 
 Parameter = dict[str, Any]
 """A parameter as in an ABI: its name and type, and the components of a struct."""
@@ -42,9 +42,10 @@ def decode_bundled_error(data: bytes) -> tuple[str, tuple[Any, ...]] | None:
     """Decode revert data into an error name and fields. Returns None unless Solidity or a bundled contract has it."""
     abi = []
     if signature := _look_up("errors", data[:SELECTOR_BYTES]):
-        name = signature.partition("(")[0]
-        (fields,) = parse_parameter_lists(signature.removeprefix(name))
-        abi.append({"type": "error", "name": name, "inputs": [{"type": field.type} for field in fields]})
+        known = parse_function_signature(signature).declaration
+        abi.append(
+            {"type": "error", "name": known.name, "inputs": [{"type": each.type} for each in known.inputs]}
+        )
     error = Contract(abi, b"").decode_error(data)
     return error if error[0] else None
 

@@ -11,7 +11,8 @@ from importlib import resources
 from typing import Any
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import WORD, decode_leniently, encode, parse_parameter_lists
+from hourglass.workflow.abi import WORD, decode_leniently, encode
+from hourglass.workflow.abi_signatures import parse_function_signature
 
 SELECTOR_BYTES = 4
 PANIC_SELECTOR = bytes.fromhex("4e487b71")
@@ -200,18 +201,15 @@ def canonical_type(entry: dict[str, Any]) -> str:
 
 def declare_functions(*signatures: str) -> Contract:
     """Return the ABI of a contract that is not bundled, from signatures such as "balanceOf(address)(uint256)"."""
-    abi = []
-    for signature in signatures:
-        name = signature.partition("(")[0]
-        inputs, outputs = (*parse_parameter_lists(signature.removeprefix(name)), ())[:2]
-        abi.append(
-            {
-                "type": "function",
-                "name": name,
-                "inputs": [{"type": parameter.type} for parameter in inputs],
-                "outputs": [{"type": parameter.type} for parameter in outputs],
-            }
-        )
+    abi = [
+        {
+            "type": "function",
+            "name": function.declaration.name,
+            "inputs": [{"type": kind} for kind in function.input_types],
+            "outputs": [{"type": kind} for kind in function.output_types or ()],
+        }
+        for function in map(parse_function_signature, signatures)
+    ]
     return Contract(abi, b"")
 
 

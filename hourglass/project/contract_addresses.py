@@ -18,6 +18,7 @@ from hourglass.errors import ConfigError, DefinitionError
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
 from hourglass.secrets.files import decode_text
+from hourglass.workflow.addresses import author_address
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 PROJECT = "hourglass.yaml"
@@ -49,7 +50,12 @@ def contract_address(name: str, *, chain_id: int | None = None) -> Address:
         ConfigError: A project file in a parent or world-writable folder belongs to another user and is not trusted.
     """
     # Locate the project from the caller's file, as importlib.resources.files does.
-    caller_file = sys._getframe(1).f_globals.get("__file__")
+    folder = find_caller_project(sys._getframe(1).f_globals.get("__file__"))
+    return author_address(look_up_address(folder, name, chain_id))
+
+
+def find_caller_project(caller_file: str | None) -> Path:
+    """Return the project folder of a module's file. Raises ConfigError if its files are not trusted."""
     code = Path(caller_file).resolve() if caller_file else None
     start = code.parent if code else Path.cwd()
     folder = project_folder(start)
@@ -58,6 +64,11 @@ def contract_address(name: str, *, chain_id: int | None = None) -> Address:
         # Code in an archive has no file of its own.
         source_file = code if code and code.is_file() else None
         require_trusted_owner((path for path in files if path.exists()), allow=folder, beside=source_file)
+    return folder
+
+
+def look_up_address(folder: Path, name: str, chain_id: int | None) -> Address:
+    """Return a contract's address as `contract_address` does, and record the lookup. Raises DefinitionError."""
     requested_contracts.add((folder, name))
     current = int(os.environ.get(CHAIN, LOCAL_CHAIN))
     if chain_id is not None and chain_id != current:

@@ -11,7 +11,7 @@ from typing import Any
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer, ReportedResult
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, to_address
 
 logger = logging.getLogger(__name__)
 MAX_NOTED_ERRORS = 5
@@ -91,7 +91,7 @@ def build_mock_consumers(
     """
     consumers = {consumer.account: MemoryConsumer() for consumer in workflow.compile().consumers.values()}
     for key, act in functions.items():
-        address = Address.parse(key) if isinstance(key, str) else key
+        address = to_address(key)
         if address not in consumers:
             raise ValueError(f"`consumers` contains {address}, but no phase has that address as `deliver_to`")
         if inspect.iscoroutinefunction(act):

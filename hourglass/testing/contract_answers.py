@@ -6,32 +6,40 @@ chain={
         "balanceOf(address)(uint256)": lambda holder: 5 if holder == ALICE else 0,
         "Transfer(address,address,uint256)": [(ALICE, BOB, 5)],
     },
+    target: {"checkUpkeep": (True, b"")},  # a contract object needs only the names
     ALICE: 10**18,  # ether balance in wei
 }
 """
 
 import inspect
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
 from agent.chain_reads import ReadBudget
 from hourglass.common.keccak import keccak
+from hourglass.workflow.abi_json import read_declarations
 from hourglass.workflow.abi_signatures import (
     SELECTOR_BYTES,
+    EventSignature,
     FunctionSignature,
+    Overloads,
     parse_event_signature,
     parse_function_signature,
     topics_match,
 )
 from hourglass.workflow.block_header import BlockHeader
+from hourglass.workflow.calls import Contract
 from hourglass.workflow.chain_reads import ContractError, SeenEvent
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, to_address
 
-ContractSpec = int | Mapping[str, Any]
+ContractSpec = int | Mapping[Any, Any]
 """The description of one mocked address. For a contract, it maps signatures to return values or events. For a plain
 account, it is the balance in wei.
 """
+MockContracts = Mapping[Any, ContractSpec]
+"""The mocks of one chain. Each key is an address in any form, or a contract object."""
 BALANCE_KEY = "balance"
 """The key that sets a mock contract's ether balance."""
 
@@ -72,12 +80,11 @@ class StubContract:
         return parsed_function.encode_return_data(value)
 
 
-def build_mock_contracts(specs: Mapping[Address | str, ContractSpec]) -> dict[Address, StubContract]:
+def build_mock_contracts(specs: MockContracts) -> dict[Address, StubContract]:
     """Build mock contracts from their specifications. Raises ValueError for an invalid function, event or value."""
     contracts: dict[Address, StubContract] = {}
     for address, spec in specs.items():
-        contract = StubContract(to_address(address))
-        contracts[contract.address] = contract
+        contract = contracts.setdefault(to_address(address), StubContract(to_address(address)))
         if isinstance(spec, int):
             contract.balance = spec
             continue
@@ -87,25 +94,51 @@ def build_mock_contracts(specs: Mapping[Address | str, ContractSpec]) -> dict[Ad
                     f"the mock function for {signature!r} must be synchronous: write it as `def`, not `async "
                     "def`"
                 )
-            if signature == BALANCE_KEY:
+            if signature == BALANCE_KEY and not (isinstance(address, Contract) and signature in dir(address)):
                 contract.balance = value
-            elif (parsed_function := parse_function_signature(signature)).output_types is not None:
-                contract.functions[parsed_function.selector] = parsed_function, value
-                if not callable(value):
-                    contract.call(parsed_function.selector)
+            elif isinstance(member := _find_member(address, signature), Overloads):
+                for function in member.functions:
+                    contract.functions[function.selector] = function, value
+                    if not callable(value):
+                        _check_return_value(function, value)
             else:
-                # A signature without return types is treated as an event, since handlers have no reason to read such a
-                # function.
                 contract.logs += [
-                    Log(*parse_event_signature(signature).encode_log(arguments))
-                    for arguments in _require_event_list(signature, value)
+                    Log(*member.encode_log(arguments)) for arguments in _require_event_list(signature, value)
                 ]
     return contracts
 
 
-def _require_event_list(signature: str, value: Any) -> Iterable[Sequence[Any]]:
+def _find_member(address: object, key: Any) -> Overloads | EventSignature:
+    if isinstance(key, Overloads | EventSignature):
+        return key
+    if isinstance(key, str) and key.isidentifier():
+        if not isinstance(address, Contract):
+            raise ValueError(
+                f'{key!r} is not a function, such as "totalSupply()(uint256)": write its signature, or use a '
+                "contract object as the mock's address"
+            )
+        return address._abi.find(key)
+    declarations = read_declarations(key)
+    if any(each.kind == "function" or each.outputs is not None for each in declarations):
+        return Overloads((parse_function_signature(key),))
+    if isinstance(address, Contract):
+        # The ABI has the return types and the `indexed` marks that the key omits.
+        with suppress(ValueError):
+            return address._abi.find(key)
+    # Foundry's notation without return types is treated as an event.
+    return parse_event_signature(key)
+
+
+def _check_return_value(function: FunctionSignature, value: Any) -> None:
+    try:
+        function.encode_return_data(value)
+    except ValueError as error:
+        raise ValueError(f"the mock of {function.signature}: {error}") from error
+
+
+def _require_event_list(signature: str, value: Any) -> Iterable[Sequence[Any] | Mapping[str, Any]]:
     if not isinstance(value, list | tuple) or not all(
-        isinstance(arguments, list | tuple) for arguments in value
+        isinstance(arguments, list | tuple | Mapping) for arguments in value
     ):
         raise ValueError(
             f"{signature!r} is an event, so its value must be a list of argument tuples, such as [(1, 2), (3, 4)]. "

@@ -7,7 +7,7 @@ from typing import Any
 
 from hourglass.certificate.key_agreement import KeyAgreement, quorum_weights
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
+from hourglass.testing.contract_answers import MockContracts, StubChain, build_mock_contracts
 from hourglass.testing.handler_checks import check_reduced_size, run_checked
 from hourglass.testing.mock_chains import ChainSpecs, StubChains, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
@@ -41,7 +41,7 @@ def context_for(
     tick: int = 0,
     trigger_data: bytes | None = None,
     operator: bytes = bytes(20),
-    chain: Mapping[Address | str, ContractSpec] | None = None,
+    chain: MockContracts | None = None,
     chains: ChainSpecs | None = None,
     block: int = 1,
     time: int = 0,
@@ -134,7 +134,7 @@ def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
 
 def _build_chain_reader(
     phase: Phase[Any],
-    chain: Mapping[Address | str, ContractSpec],
+    chain: MockContracts,
     chains: ChainSpecs | None,
     block: BlockNumber,
     time: ChainTime,

@@ -7,13 +7,13 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.contract_answers import ContractSpec, StubChain, StubContract, build_mock_contracts
+from hourglass.testing.contract_answers import MockContracts, StubChain, StubContract, build_mock_contracts
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.abi_signatures import topics_match
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
 
-ChainSpecs = Mapping[int, Mapping[Address | str, ContractSpec]]
+ChainSpecs = Mapping[int, MockContracts]
 """The mock contracts of each chain, by chain ID."""
 
 

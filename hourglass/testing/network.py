@@ -41,7 +41,7 @@ from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
 from hourglass.testing.consumers import ConsumerCallback, build_mock_consumers, noting_consumer_errors
-from hourglass.testing.contract_answers import ContractSpec, build_mock_contracts
+from hourglass.testing.contract_answers import MockContracts, build_mock_contracts
 from hourglass.testing.default_stakes import scale_stakes
 from hourglass.testing.failing_handlers import Listener, waiting
 from hourglass.testing.fakes.bus import Faults, MemoryHub
@@ -707,7 +707,7 @@ async def memory_network(
     tasks: bool = False,
     collector: str | None = None,
     consumers: Mapping[Address | str, ConsumerCallback] | None = None,
-    chain: Mapping[Address | str, ContractSpec] | None = None,
+    chain: MockContracts | None = None,
     http: MockHttp | None = None,
     secrets: Mapping[str, str | MockSecret] | None = None,
     chains: ChainSpecs | None = None,

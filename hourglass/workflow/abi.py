@@ -1,4 +1,4 @@
-"""A Solidity ABI codec: parses type strings, and encodes and decodes values.
+"""A Solidity ABI codec: compiles type strings, and encodes and decodes values.
 
 Types map to Python as follows:
 
@@ -11,7 +11,6 @@ Each type is compiled once into a specialized encoder and decoder, because nodes
 phase. eth-abi is ten times slower and takes too long to import in a handler process.
 """
 
-import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -19,7 +18,9 @@ from struct import Struct
 from struct import error as StructError
 from typing import Any
 
+from hourglass.workflow.abi_declarations import ELEMENTARY_TYPE, Parameter
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, to_address
+from hourglass.workflow.solidity_parser import parse_type_name
 
 WORD = 32
 MAX_DECODED_BYTES = 2**21
@@ -30,12 +31,6 @@ Many offsets can point to the same bytes. Without a limit, a few kilobytes could
 UINT64 = "24xQ"
 UINT_FORMATS = {8: "31xB", 16: "30xH", 32: "28xI", 64: UINT64}
 """Maps the bit width of an unsigned integer to its format string for the `struct` module."""
-ELEMENTARY_TYPE_PATTERN = re.compile(r"(u?int)(\d*)|(bytes)(\d+)|bytes|string|bool|address")
-ARRAY_SUFFIX_PATTERN = re.compile(r"\[(\d*)\]")
-PARAMETER_SUFFIX_PATTERN = re.compile(
-    r"(?:\s+(indexed|calldata|memory|payable)\b)?(?:\s+(?!indexed\b)[A-Za-z_$][\w$]*)?\s*"
-)
-"""Matches the optional modifier (`indexed`, data location, `payable`) and parameter name after a type."""
 
 
 def identity_decoder(value: Any) -> Any:
@@ -75,15 +70,6 @@ class AbiType:
     """The largest value of this type if it is an unsigned integer type, and -1 otherwise."""
 
 
-@dataclass(frozen=True, slots=True)
-class Argument:
-    """A parameter in a function or event signature."""
-
-    type: str
-    is_indexed: bool = False
-    """True for an indexed event parameter, which is stored in a topic."""
-
-
 def encode(types: Sequence[str], values: Sequence[Any]) -> bytes:
     """Encode values like Solidity's `abi.encode`. Raises ValueError if a value does not match its type."""
     return _parse_tuple_type(tuple(types)).encode(values)
@@ -119,10 +105,7 @@ def decode_leniently(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 @lru_cache(1_024)
 def parse_type(text: str) -> AbiType:
     """Parse a type string such as "uint" or "(bytes32,uint8[])[2]". Raises ValueError if it is invalid."""
-    abi_type, offset = _parse_type_at(text, 0)
-    if offset != len(text):
-        raise ValueError(f"unexpected text after the type: {text[offset:]!r}")
-    return abi_type
+    return _compile(parse_type_name(text))
 
 
 @lru_cache(1_024)
@@ -130,56 +113,12 @@ def _parse_tuple_type(types: tuple[str, ...]) -> AbiType:
     return _tuple_type(tuple(map(parse_type, types)))
 
 
-def parse_parameter_lists(text: str) -> tuple[tuple[Argument, ...], ...]:
-    """Parse consecutive parameter lists, such as the two in "(address,uint256)(bool)". Raises ValueError if invalid."""
-    offset, lists = 0, []
-    while offset < len(text):
-        parameters, offset = _parse_parameter_list(text, offset)
-        lists.append(tuple(Argument(abi_type.name, is_indexed) for abi_type, is_indexed in parameters))
-        offset = _skip_spaces(text, offset)
-    return tuple(lists)
-
-
-def _parse_parameter_list(text: str, offset: int) -> tuple[list[tuple[AbiType, bool]], int]:
-    if text[offset : offset + 1] != "(":
-        raise ValueError(f"expected '(' at {text[offset:] or 'the end'!r}")
-    offset = _skip_spaces(text, offset + 1)
-    parameters: list[tuple[AbiType, bool]] = []
-    while text[offset : offset + 1] != ")":
-        if parameters:
-            if text[offset : offset + 1] != ",":
-                raise ValueError(f"expected ',' or ')' at {text[offset:] or 'the end'!r}")
-            offset = _skip_spaces(text, offset + 1)
-        abi_type, offset = _parse_type_at(text, offset)
-        suffix = PARAMETER_SUFFIX_PATTERN.match(text, offset)
-        assert suffix is not None, "the pattern also matches the empty string"
-        parameters.append((abi_type, suffix[1] == "indexed"))
-        offset = suffix.end()
-    return parameters, offset + 1
-
-
-def _parse_type_at(text: str, offset: int) -> tuple[AbiType, int]:
-    if text[offset : offset + 1] == "(":
-        components, offset = _parse_parameter_list(text, offset)
-        if not components:
-            raise ValueError("a tuple type must have at least one component, got ()")
-        abi_type = _tuple_type(tuple(part for part, _ in components))
-    else:
-        name_match = ELEMENTARY_TYPE_PATTERN.match(text, offset)
-        if name_match is None:
-            raise ValueError(f"expected a type at {text[offset:] or 'the end'!r}")
-        abi_type, offset = _elementary_type(name_match), name_match.end()
-    while (brackets := ARRAY_SUFFIX_PATTERN.match(text, offset)) is not None:
-        if brackets[1] and not int(brackets[1]):
-            raise ValueError("a fixed-size array type must have at least one item, got length 0")
-        abi_type, offset = _array_type(abi_type, int(brackets[1]) if brackets[1] else None), brackets.end()
-    return abi_type, offset
-
-
-def _skip_spaces(text: str, offset: int) -> int:
-    while text[offset : offset + 1].isspace():
-        offset += 1
-    return offset
+def _compile(parameter: Parameter) -> AbiType:
+    if parameter.item is not None:
+        return _array_type(_compile(parameter.item), parameter.length)
+    if parameter.components:
+        return _tuple_type(tuple(map(_compile, parameter.components)))
+    return _elementary_type(parameter.type)
 
 
 # ── Tuples and arrays ───────────────────────────────────────────────────────────────────────────────────
@@ -338,17 +277,13 @@ def _join_head_and_tail(encoded: list[bytes], dynamic: Iterable[int], offset: in
 # ── Single values ─────────────────────────────────────────────────────────────────────────────────────
 
 
-def _elementary_type(named: re.Match[str]) -> AbiType:
-    number, bits, fixed, size = named.groups()
-    if number:
-        if bits and (int(bits) % 8 or not 0 < int(bits) <= 8 * WORD):
-            raise ValueError(f"unknown type {named[0]}")
-        return _integer_type(number, int(bits or 8 * WORD))
-    if fixed:
-        if not 0 < int(size) <= WORD:
-            raise ValueError(f"unknown type {named[0]}")
-        return _fixed_bytes_type(int(size))
-    return {"bool": BOOL, "address": ADDRESS, "bytes": BYTES, "string": STRING}[named[0]]
+def _elementary_type(name: str) -> AbiType:
+    if (named := ELEMENTARY_TYPE.fullmatch(name)) is None:
+        raise ValueError(f"values of type {name} are not supported")
+    base, size = named.groups()
+    if size:
+        return _fixed_bytes_type(int(size)) if base == "bytes" else _integer_type(base, int(size))
+    return {"bool": BOOL, "address": ADDRESS, "bytes": BYTES, "string": STRING}[name]
 
 
 def _integer_type(base_name: str, bits: int) -> AbiType:

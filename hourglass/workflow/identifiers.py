@@ -68,11 +68,11 @@ class Address(bytes):
         return super().__new__(cls, raw)
 
     @classmethod
-    def parse(cls, text: "str | Address") -> "Address":
+    def parse(cls, text: "str | Address | HasAddress") -> "Address":
         """Parse a hexadecimal address.
 
         Args:
-            text: A "0x"-prefixed string, or an `Address`, which is returned unchanged. The EIP-55 checksum is verified
+            text: A "0x"-prefixed string, an `Address` or a contract object. The EIP-55 checksum is verified
                 unless the digits are all lowercase or all uppercase.
 
         Returns:
@@ -81,21 +81,33 @@ class Address(bytes):
         Raises:
             ValueError: The string is malformed or its checksum is invalid.
         """
-        if isinstance(text, cls):
-            return text
-        if not isinstance(text, str) or not text.startswith(("0x", "0X")):
-            if isinstance(text, str) and strip_chain_prefix(text) != text:
+        given: object = text.address if isinstance(text, HasAddress) else text
+        if isinstance(given, Address):
+            return given if type(given) is cls else cls(given)
+        if not isinstance(given, str) or not given.startswith(("0x", "0X")):
+            if isinstance(given, str) and strip_chain_prefix(given) != given:
                 raise ChainPrefixError(
                     "the address has a chain prefix: make sure that it exists on this chain, and remove the prefix"
                 )
             raise ValueError(f"an address must start with 0x, got {text!r}")
-        return _address_from_hex(text[2:])
+        address = _address_from_hex(given[2:])
+        return address if cls is Address else cls(address)
 
     def __str__(self) -> str:
         return _to_checksum_address(bytes(self))
 
     def __repr__(self) -> str:
         return f"Address({self})"
+
+
+class HasAddress:
+    """An object that is accepted wherever an address is."""
+
+    __slots__ = ()
+    address: Address
+
+    def __bytes__(self) -> bytes:
+        return bytes(self.address)
 
 
 @lru_cache(ADDRESS_CACHE_SIZE)
@@ -133,11 +145,14 @@ def strip_chain_prefix(text: str) -> str:
 
 
 def to_address(value: object) -> Address:
-    """Convert 20 bytes or a hex string to an `Address`. Raises ValueError if it is malformed or fails its checksum."""
+    """Convert 20 bytes, a hex string or a contract object to an `Address`. Raises ValueError if it is invalid."""
     if isinstance(value, bytes) and len(value) == ADDRESS_BYTES:
         return Address(value)
     if isinstance(value, str):
-        return _parse_address_text(value)
+        # A subclass that ignores letter case must not share a cache entry with a wrong checksum.
+        return _parse_address_text(str.__str__(value))
+    if isinstance(value, HasAddress):
+        return Address(value.address)
     raise ValueError(f"{value!r} is not an address")
 
 

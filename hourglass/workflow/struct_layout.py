@@ -10,6 +10,7 @@ from typing import Annotated, Any, get_args, get_origin
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow import abi
+from hourglass.workflow.addresses import AuthorAddress
 from hourglass.workflow.identifiers import Address
 
 Uint8 = Annotated[int, "uint8"]
@@ -95,7 +96,9 @@ def needs_layout(annotation: object) -> bool:
         return True
     if get_origin(annotation) is not None:
         return any(map(needs_layout, get_args(annotation)))
-    return annotation is Address or (isinstance(annotation, type) and dataclasses.is_dataclass(annotation))
+    return isinstance(annotation, type) and (
+        annotation in (Address, AuthorAddress) or dataclasses.is_dataclass(annotation)
+    )
 
 
 def layout_of(annotation: object, where: str) -> Layout:
@@ -118,6 +121,8 @@ def _layout(annotation: Any, where: str, enclosing: tuple[type, ...]) -> Layout:
     if (origin is list and len(arguments) == 1) or (origin is tuple and arguments[1:] == (...,)):
         item = _layout(arguments[0], where, enclosing)
         return Layout(origin, f"{item.abi}[]", item)
+    if annotation is AuthorAddress:
+        annotation = Address
     if isinstance(annotation, type) and annotation in SCALARS:
         return Layout(annotation, SCALARS[annotation])
     if isinstance(annotation, type) and dataclasses.is_dataclass(annotation):

@@ -15,8 +15,9 @@ from hourglass.reasons import Reason
 from hourglass.workflow.abi import decode as abi_decode
 from hourglass.workflow.abi import encode as abi_encode
 from hourglass.workflow.abi import parse_type
-from hourglass.workflow.abi_signatures import AddressText
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.abi_values import UndecodedWord
+from hourglass.workflow.addresses import AddressText, AuthorAddress
+from hourglass.workflow.identifiers import Address, HasAddress
 from hourglass.workflow.struct_layout import Layout, layout_of, needs_layout
 
 INT_BITS = 256
@@ -86,7 +87,7 @@ class ValueType(Generic[T]):
         """Encode a value. Raises HandlerError(HANDLER_WRONG_TYPE) for any other type, including a bool for an int."""
         if self.layout is not None:
             return self.to_bytes(value)  # type: ignore[arg-type]
-        if isinstance(value, Address):
+        if isinstance(value, Address | UndecodedWord):
             value = bytes(value)  # Handlers treat an address such as `ctx.operator` as bytes.
         if isinstance(value, AddressText):
             value = str(value)
@@ -250,7 +251,7 @@ def _to_abi(value: Any, layout: Layout, path: str) -> Any:
         return [_to_abi(getattr(value, name), part, f"{path}.{name}") for name, part in layout.fields]
     problem = f"is {type_name(value)}"
     is_scalar = layout.item is None and not layout.fields
-    if is_scalar and isinstance(value, (str, Address) if layout.kind is Address else layout.kind):
+    if is_scalar and isinstance(value, (str, Address, HasAddress) if layout.kind is Address else layout.kind):
         try:
             parse_type(layout.abi).encode(value)
         except ValueError:
@@ -276,7 +277,7 @@ def _from_abi(raw: Any, layout: Layout) -> Any:
     if layout.fields:
         pairs = zip(layout.fields, raw, strict=True)
         return layout.kind(**{name: _from_abi(item, part) for (name, part), item in pairs})
-    return raw
+    return AuthorAddress(raw) if layout.kind is Address else raw
 
 
 @lru_cache(256)
@@ -365,14 +366,23 @@ def _without_notes(annotation: object) -> object:
     return annotation
 
 
+def _declared_type(value: object) -> type:
+    """Return the type that a handler would declare for this value."""
+    if isinstance(value, HasAddress):
+        return Address
+    return (
+        bytes if isinstance(value, UndecodedWord) else str if isinstance(value, AddressText) else type(value)
+    )
+
+
 def encode_by_runtime_type(value: object) -> bytes:
     """Encode a value with the codec for its runtime type. An empty list encodes the same for every item type.
 
     Raises ValueError for an unsupported type, and HandlerError for an invalid value.
     """
-    kind: object = type(value)
+    kind: object = _declared_type(value)
     if isinstance(value, list):
-        kind = GenericAlias(list, (type(value[0]) if value else int,))
+        kind = GenericAlias(list, (_declared_type(value[0]) if value else int,))
     if needs_layout(kind):
         return value_type_of(kind, "the value").encode(value)
     if kind not in VALUE_TYPES:

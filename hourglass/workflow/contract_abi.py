@@ -1,0 +1,69 @@
+"""The functions, events and errors of one contract, by name."""
+
+import difflib
+import keyword
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from hourglass.workflow.abi_declarations import Declaration, Kind
+from hourglass.workflow.abi_signatures import EventSignature, FunctionSignature, Overloads, ambiguity_error
+from hourglass.workflow.solidity_parser import parse_declarations
+
+MAX_LISTED_NAMES = 12
+
+
+@dataclass(frozen=True, slots=True)
+class ContractAbi:
+    """A contract's declarations. Each name maps to its overloads."""
+
+    functions: dict[str, tuple[FunctionSignature, ...]]
+    events: dict[str, tuple[EventSignature, ...]]
+    errors: tuple[FunctionSignature, ...]
+
+    @classmethod
+    def of(cls, declarations: Iterable[Declaration]) -> "ContractAbi":
+        """Group declarations. Of two with one signature, the later wins, as an override does."""
+        abi, errors = cls({}, {}, ()), []
+        for (kind, _), each in {(_kind_of(each), each.signature): each for each in declarations}.items():
+            if kind == "function":
+                abi.functions[each.name] = (*abi.functions.get(each.name, ()), FunctionSignature(each))
+            elif kind == "event":
+                abi.events[each.name] = (*abi.events.get(each.name, ()), EventSignature(each))
+            else:
+                errors.append(FunctionSignature(each))
+        return replace(abi, errors=tuple(errors))
+
+    def find(self, key: str) -> Overloads | EventSignature:
+        """Return the functions or the event with a name or a signature. Raises ValueError if there are none."""
+        name, signature = key, None
+        if "(" in key and len(parsed := parse_declarations(key)) == 1:
+            name, signature = parsed[0].name, parsed[0].signature
+        elif keyword.iskeyword(key.removesuffix("_")) and key not in (*self.functions, *self.events):
+            name = key.removesuffix("_")
+        if functions := [
+            each for each in self.functions.get(name, ()) if signature in (None, each.signature)
+        ]:
+            return Overloads(tuple(functions))
+        events = [each for each in self.events.get(name, ()) if signature in (None, each.signature)]
+        if len(events) > 1:
+            raise ambiguity_error([event.signature for event in events])
+        if not events:
+            raise ValueError(f"the ABI has no function or event {key!r}: {self._suggest(name)}")
+        return events[0]
+
+    def _suggest(self, name: str) -> str:
+        names = [*self.functions, *self.events]
+        if similar := difflib.get_close_matches(name, names, 1):
+            overloads = self.functions.get(similar[0]) or self.events[similar[0]]
+            return f"did you mean {' or '.join(each.signature for each in overloads)}?"
+        return f"it has {', '.join(names[:MAX_LISTED_NAMES]) or 'none'}" + ", …" * (
+            len(names) > MAX_LISTED_NAMES
+        )
+
+
+def _kind_of(declaration: Declaration) -> Kind:
+    """Return a declaration's kind. Foundry's notation has no keyword, so Solidity's naming convention decides."""
+    if declaration.kind is not None:
+        return declaration.kind
+    looks_like_event = declaration.name[0].isupper() or any(each.is_indexed for each in declaration.inputs)
+    return "event" if declaration.outputs is None and looks_like_event else "function"
