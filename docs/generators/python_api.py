@@ -41,6 +41,7 @@ SECTIONS = (
             hourglass.contract_approval,
         ),
     ),
+    Section("Contract objects", "hourglass", (hourglass.contract, hourglass.Contract, hourglass.Call)),
     Section(
         "Handler inputs",
         "hourglass",
