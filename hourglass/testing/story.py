@@ -7,7 +7,8 @@ The script sends transactions to which the service reacts:
         await chain.send(VAULT, "withdraw(uint256)", 15, sender=3)
         await chain.until(VAULT, "paused()(bool)")
 
-The script may also define `prepare`, which is called before the service starts.
+The script may also define `prepare`, which is called before the service starts. On a fork, `prepare_fork` and
+`play_fork` are called instead.
 """
 
 import asyncio
@@ -16,16 +17,23 @@ from dataclasses import dataclass, field
 from math import ceil
 from typing import Any
 
+from hourglass.chain.codec import SELECTOR_BYTES
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.development_chain import PUBLISH_S
 from hourglass.workflow.abi_signatures import parse_function_signature as parsed
+from hourglass.workflow.calls import Call
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
 POLL_S = 0.1
 WAIT_TIMEOUT_S = 120.0
+EXTRA_GAS = 200_000
+"""The gas that a transaction gets beyond twice its estimate. A lending market, for example, accrues interest only if
+time has passed since the estimate's block.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +67,7 @@ class LocalChain:
         return cls(anvil.rpc, tuple(account.address for account in anvil.accounts), say, ceil(anvil.block_s))
 
     async def send(
-        self, to: Address, function: str = "", *arguments: Any, sender: int = 0, wei: int = 0
+        self, to: Address | Call, function: str = "", *arguments: Any, sender: int | Address = 0, wei: int = 0
     ) -> None:
         """Send a transaction and wait until it is mined.
 
@@ -67,32 +75,47 @@ class LocalChain:
         wei=10**18)` only transfers ether.
 
         Args:
-            to: The recipient's address.
+            to: The recipient's address, or a `Call`, which includes the function and its arguments.
             function: The function signature. Leave it empty for an ether transfer.
             *arguments: The function's arguments.
-            sender: The index of the sending account in `accounts`.
+            sender: The index of the sending account in `accounts`, or any address to impersonate, such as a real
+                contract's owner on a fork. An impersonated account gets the ether for gas if it lacks that.
             wei: The amount of ether to send, in wei.
 
         Raises:
             ContractError: The transaction reverted or was rejected.
         """
+        call = await self._to_call(to, function, arguments)
+        account = self.accounts[sender] if isinstance(sender, int) else Address.parse(str(sender))
         transaction = {
-            "from": str(self.accounts[sender]),
-            "to": str(to),
+            "from": str(account),
+            "to": str(call.to),
             "value": hex(wei),
-            "data": "0x" + (parsed(function).encode_calldata(arguments).hex() if function else ""),
+            "data": "0x" + call.data.hex(),
         }
-        tx_hash = await self._request("eth_sendTransaction", transaction)
+        estimate = int(await self._request(call, "eth_estimateGas", transaction), 16)
+        head = await self.rpc.request("eth_getBlockByNumber", "latest", False)
+        gas = max(estimate, min(2 * estimate + EXTRA_GAS, GAS_CAP, int(head["gasLimit"], 16)))
+        transaction["gas"] = hex(gas)
+        if account not in self.accounts:
+            price = 2 * int(await self.rpc.request("eth_gasPrice"), 16)
+            transaction["gasPrice"] = hex(price)
+            await self._impersonate(account, wei, gas * price)
+        tx_hash = await self._request(call, "eth_sendTransaction", transaction)
         while (receipt := await self.rpc.request("eth_getTransactionReceipt", tx_hash)) is None:
             await asyncio.sleep(POLL_S)
         if receipt["status"] != "0x1":
-            raise ContractError(f"the transaction to {to} reverted: {function or 'ether transfer'}")
+            trace = await self._request(call, "debug_traceTransaction", tx_hash, {"tracer": "callTracer"})
+            data = bytes.fromhex((trace.get("output") or "0x")[2:])
+            reason = _describe_revert(call, data) if data else trace.get("error")
+            action = function or (f"0x{call.data[:SELECTOR_BYTES].hex()}" if call.data else "ether transfer")
+            raise ContractError(f"the transaction to {call.to} reverted: {action}: {reason}")
 
-    async def call(self, to: Address, function: str, *arguments: Any) -> Any:
+    async def call(self, to: Address | Call, function: str = "", *arguments: Any) -> Any:
         """Call a contract function at the latest block, without sending a transaction.
 
         Args:
-            to: The contract's address.
+            to: The contract's address, or a `Call`, which includes the function and its arguments.
             function: The signature with return types, such as `"balanceOf(address)(uint256)"`.
             *arguments: The function's arguments.
 
@@ -102,16 +125,20 @@ class LocalChain:
         Raises:
             ContractError: The call reverted.
         """
-        signature = parsed(function)
-        call = {"to": str(to), "data": "0x" + signature.encode_calldata(arguments).hex()}
-        returned = await self._request("eth_call", call, "latest")
-        return signature.decode_return_data(bytes.fromhex(returned[2:]))
+        if not (function or isinstance(to, Call)):
+            raise ValueError(
+                f'The call to {to} names no function: add a signature, such as "paused()(bool)".'
+            )
+        call = await self._to_call(to, function, arguments)
+        request = {"to": str(call.to), "data": "0x" + call.data.hex()}
+        returned = await self._request(call, "eth_call", request, "latest")
+        return call.decode_result(bytes.fromhex(returned[2:]))
 
-    async def until(self, to: Address, function: str, *arguments: Any) -> Any:
+    async def until(self, to: Address | Call, function: str = "", *arguments: Any) -> Any:
         """Poll a contract function until it returns a truthy value, such as True or a non-zero number.
 
         Args:
-            to: The contract's address.
+            to: The contract's address, or a `Call`, which includes the function and its arguments.
             function: The signature with return types, such as `"paused()(bool)"`.
             *arguments: The function's arguments.
 
@@ -122,17 +149,45 @@ class LocalChain:
             TimeoutError: No truthy value was returned within 120 seconds.
             ContractError: The call reverted.
         """
+        if isinstance(to, Call) and to.function is None:
+            raise ValueError(
+                "A `Call` of raw calldata returns bytes, which are always true: use its declaration."
+            )
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             while not (returned := await self.call(to, function, *arguments)):
                 await asyncio.sleep(POLL_S)
         await asyncio.sleep(PUBLISH_S)
         return returned
 
-    async def _request(self, method: str, *parameters: Any) -> Any:
+    async def _to_call(self, to: Address | Call, function: str, arguments: tuple[Any, ...]) -> Call:
+        if not isinstance(to, Call):
+            signature = parsed(function) if function else None
+            return Call(to, signature.encode_calldata(arguments) if signature else b"", function=signature)
+        if function or arguments:
+            raise ValueError(f"A `Call` already has its function and arguments: remove {function!r}.")
+        if to.chain_id is not None and to.chain_id != int(await self.rpc.request("eth_chainId"), 16):
+            raise ValueError(f"The call is for chain {to.chain_id}, but a story runs on the source chain.")
+        return to
+
+    async def _impersonate(self, account: Address, wei: int, fee_wei: int) -> None:
+        await self.rpc.request("anvil_impersonateAccount", str(account))
+        balance = int(await self.rpc.request("eth_getBalance", str(account), "latest"), 16)
+        if balance < wei + fee_wei:
+            await self.rpc.request("anvil_setBalance", str(account), hex(balance + fee_wei))
+
+    async def _request(self, call: Call, method: str, *parameters: Any) -> Any:
         try:
             return await self.rpc.request(method, *parameters)
         except RpcRefusedError as error:
-            raise ContractError(error_text(error.data) if error.is_revert else str(error)) from error
+            raise ContractError(
+                _describe_revert(call, error.data) if error.is_revert else str(error)
+            ) from error
+
+
+def _describe_revert(call: Call, data: bytes) -> str:
+    """Decode revert data with the errors of this package's contracts, or else with those that the call declares."""
+    text = error_text(data)
+    return call.describe_revert(data) if text == f"0x{data.hex()}" else text
 
 
 def calldata(function: str, *arguments: Any) -> bytes:

@@ -1,9 +1,13 @@
 """What a project's story can do on a local chain."""
 
 import pytest
+from shared_chain import evm
 
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.story import LocalChain
+from hourglass.testing.chain_under_test import ChainUnderTest
+from hourglass.testing.story import LocalChain, calldata
+from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.calls import Call
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
@@ -21,3 +25,51 @@ async def test_ether_is_sent_with_a_call_and_alone() -> None:
         await anvil.rpc.request("anvil_setCode", str(STRICT), REFUSES)
         with pytest.raises(ContractError):
             await chain.send(STRICT, wei=1)
+
+
+CHEAP_IN_ESTIMATE = "0x3a15600e574343554360014301555b00"
+"""Writes two new storage slots, except at the gas price of 0 with which gas is estimated."""
+REVERTS_WHEN_MINED = "0x3a15601857634e487b7160e01b5f52601160045260245ffd5b00"
+"""Reverts with Panic(0x11), except in an estimate."""
+STORES_CALLER = "0x36600414600b57335f55005b5f545f5260205ff3"
+"""Returns slot 0 for a call without arguments, and otherwise stores its caller there."""
+
+
+async def story_chain(world: ChainUnderTest, code: str) -> LocalChain:
+    rpc = evm(world).rpc
+    await rpc.request("anvil_setCode", str(STRICT), code)
+    return LocalChain(rpc, (world.admin.address,), print)
+
+
+async def test_a_call_that_needs_more_gas_than_its_estimate_succeeds(world: ChainUnderTest) -> None:
+    chain = await story_chain(world, CHEAP_IN_ESTIMATE)
+    await chain.send(STRICT, "accrue()")
+    block = await chain.rpc.request("eth_blockNumber")
+    assert int(await chain.rpc.request("eth_getStorageAt", str(STRICT), block, "latest"), 16) == int(
+        block, 16
+    )
+
+
+async def test_a_transaction_that_reverts_only_when_mined_has_a_decoded_reason(world: ChainUnderTest) -> None:
+    chain = await story_chain(world, REVERTS_WHEN_MINED)
+    with pytest.raises(ContractError, match=r"reverted: accrue\(\): Panic\(0x11\)"):
+        await chain.send(STRICT, "accrue()")
+
+
+async def test_an_account_without_ether_is_impersonated_and_calls_are_accepted(world: ChainUnderTest) -> None:
+    chain = await story_chain(world, STORES_CALLER)
+    await chain.send(Call(STRICT, calldata("claim(uint256)", 1)), sender=FRIEND)
+    read = Call(STRICT, calldata("caller()"), function=parse_function_signature("caller()(uint256)"))
+    assert await chain.call(read) == await chain.until(read) == int.from_bytes(FRIEND)
+
+
+async def test_a_call_that_cannot_mean_what_it_says_is_rejected(world: ChainUnderTest) -> None:
+    chain, raw = await story_chain(world, STORES_CALLER), Call(STRICT, calldata("caller()"))
+    with pytest.raises(ValueError, match="always true"):
+        await chain.until(raw)
+    with pytest.raises(ValueError, match="already has its function"):
+        await chain.send(raw, "other()")
+    with pytest.raises(ValueError, match="is for chain 8453"):
+        await chain.send(Call(STRICT, b"", chain_id=8453))
+    with pytest.raises(ValueError, match="names no function"):
+        await chain.call(STRICT)
