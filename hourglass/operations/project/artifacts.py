@@ -1,15 +1,20 @@
-"""Reads a project's Foundry build artifacts, and links contracts to their libraries."""
+"""Finds a project's compiled contracts, and links them to their libraries."""
 
-import json
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
-from typing import Any
 
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.create2 import compute_create2_address
+from hourglass.project.artifact_formats import Artifact, read_artifacts
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
+
+ARTIFACT_PATH = re.compile(r"(.+\.json)(?::(.+))?")
+"""Matches FILE.json, or FILE.json:NAME for one of several contracts in the file."""
+PLACEHOLDER = re.compile(r"__.{36}__")
+"""Matches the text with which compilers mark a library's address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,43 +24,53 @@ class CompiledContract:
     contract: Contract
     libraries: tuple[bytes, ...] = ()
     """The creation code of each linked library, in deployment order."""
+    is_bundled: bool = False
+    """True if the contract comes with this package."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Artifact:
-    source: str
-    """The path of the Solidity source file, such as "src/Till.sol"."""
-    name: str
-    output: Mapping[str, Any]
+class _Build:
+    """The output of one build, in which a contract's libraries are found."""
 
-    def __str__(self) -> str:
-        return f"{self.source}:{self.name}"
+    folder: Path
+    siblings: Sequence[Artifact] = ()
+    """The contracts in the same file."""
 
-    @property
-    def code(self) -> str:
-        """The creation bytecode in hex, with placeholders for library addresses. Empty for interfaces and abstract
-        contracts.
-        """
-        return str(self.output["bytecode"]["object"]).removeprefix("0x")
+    def find(self, name: str) -> Sequence[Artifact]:
+        """Find all artifacts with this contract name, restricted to one source file if `name` is FILE:NAME."""
+        if found := _select(self.siblings, name):
+            return found
+        artifacts: dict[str, Artifact] = {}
+        paths = self.folder.glob(f"**/{name.rpartition(':')[2]}.json")
+        # Prefer shallow paths, because other Foundry profiles may write their output to subfolders.
+        for path in sorted(paths, key=lambda path: (len(path.parts), path)):
+            default_source, contracts = path.parent.relative_to(self.folder).as_posix(), _read(path)
+            if len(contracts) == 1:  # the file's name decides, so that a copy can be renamed
+                contracts = [
+                    replace(contracts[0], name=path.stem, source=contracts[0].source or default_source)
+                ]
+            for artifact in _select(contracts, name):
+                artifacts.setdefault(artifact.source, artifact)
+        return [artifacts[source] for source in sorted(artifacts)]
 
 
 def compiled_contract(folder: Path, name: str) -> CompiledContract:
-    """Load and link a contract by name, such as `Till` or `src/Till.sol:Till`.
+    """Load and link a contract by name, such as `Till` or `src/Till.sol:Till`, or by the path of its artifact.
 
     Falls back to the contracts bundled with Hourglass Workflow. Raises ConfigError if the name is unknown or ambiguous.
     """
+    if match := ARTIFACT_PATH.fullmatch(name):
+        return _load_file(folder / match[1], match[2])
     out, sources = foundry_output(folder)
-    artifacts = _find_artifacts(out, name)
+    artifacts = _Build(out).find(name)
     if not artifacts:
         try:
-            return CompiledContract(load_contract(name))
+            return CompiledContract(load_contract(name), is_bundled=True)
         except FileNotFoundError as error:
-            raise unknown_name_error(f"{out} has no {name}: compile it with `forge build`.") from error
-    usable = [artifact for artifact in artifacts if artifact.code]
-    if not usable:
-        raise invalid_config_error(
-            f"{artifacts[0]} has no bytecode: it is an interface or an abstract contract."
-        )
+            raise unknown_name_error(
+                f"{out} has no {name}: compile it with `forge build`, or give the path of its JSON artifact."
+            ) from error
+    usable = _require_bytecode(artifacts)
     # Prefer the project's sources, because tests and dependencies may define a contract with the same name.
     chosen = [
         artifact for artifact in usable if PurePosixPath(artifact.source).is_relative_to(sources)
@@ -63,21 +78,47 @@ def compiled_contract(folder: Path, name: str) -> CompiledContract:
     if len(chosen) > 1:
         choice = " or ".join(map(str, chosen))
         raise invalid_config_error(f"{out} has several contracts named {name}: write {choice}.")
-    return _link_libraries(out, chosen[0])
+    return _link_libraries(_Build(out), chosen[0])
 
 
-def _find_artifacts(out: Path, name: str) -> Sequence[_Artifact]:
-    """Find all artifacts with this contract name, restricted to one source file if `name` is FILE:NAME."""
+def _load_file(path: Path, name: str | None) -> CompiledContract:
+    contracts = _read(path)
+    if not (named := _select(contracts, name) if name else contracts):
+        raise unknown_name_error(f"{path} has no {name}, only {', '.join(map(str, contracts))}.")
+    artifact, *others = _require_bytecode(named)
+    if others:
+        choice = " or ".join(f"{path.name}:{each}" for each in (artifact, *others))
+        raise invalid_config_error(f"{path} has several contracts: write {choice}.")
+    # Hardhat mirrors a source file's whole path below its output folder, and Foundry only the end of the path.
+    root = path.parent
+    for part in reversed(PurePosixPath(artifact.source).parts):
+        if root.name != part:
+            break
+        root = root.parent
+    return _link_libraries(_Build(root, contracts), artifact)
+
+
+def _read(path: Path) -> list[Artifact]:
+    try:
+        return read_artifacts(path)
+    except OSError as error:
+        raise invalid_config_error(f"The artifact {path} cannot be read: {error.strerror}.") from error
+    except ValueError as error:
+        raise invalid_config_error(f"The artifact {path} cannot be used: {error}.") from error
+
+
+def _select(artifacts: Iterable[Artifact], name: str) -> list[Artifact]:
     file, _, contract_name = name.rpartition(":")
-    artifacts: dict[str, _Artifact] = {}
-    # Prefer shallow paths, because other Foundry profiles may write their output to subfolders.
-    for path in sorted(out.glob(f"**/{contract_name}.json"), key=lambda path: (len(path.parts), path)):
-        output = json.loads(path.read_text("utf-8"))
-        target = output.get("metadata", {}).get("settings", {}).get("compilationTarget", {})
-        source = next(iter(target), path.parent.relative_to(out).as_posix())
-        if _is_same_file(source, file):
-            artifacts.setdefault(source, _Artifact(source, contract_name, output))
-    return [artifacts[source] for source in sorted(artifacts)]
+    return [each for each in artifacts if each.name == contract_name and _is_same_file(each.source, file)]
+
+
+def _require_bytecode(artifacts: Sequence[Artifact]) -> list[Artifact]:
+    if usable := [artifact for artifact in artifacts if artifact.code]:
+        return usable
+    raise invalid_config_error(
+        f"{artifacts[0]} has no bytecode: it is an interface, an abstract contract or only an ABI. Use an artifact "
+        "with the creation code."
+    )
 
 
 def _is_same_file(source: str, given_path: str) -> bool:
@@ -87,21 +128,32 @@ def _is_same_file(source: str, given_path: str) -> bool:
     return not shared or parts[0][-shared:] == parts[1][-shared:]
 
 
-def _link_libraries(out: Path, artifact: _Artifact) -> CompiledContract:
+def _link_libraries(build: _Build, artifact: Artifact, callers: tuple[str, ...] = ()) -> CompiledContract:
+    if str(artifact) in callers:
+        raise invalid_config_error(f"The library {artifact} links to itself, so it has no CREATE2 address.")
     code, libraries = artifact.code, list[bytes]()
-    for file, names in artifact.output["bytecode"].get("linkReferences", {}).items():
-        for name, references in names.items():
-            artifacts = _find_artifacts(out, f"{file}:{name}")
-            if not artifacts:
-                raise unknown_name_error(
-                    f"{artifact} calls the library {file}:{name}, which {out} lacks: run `forge build`."
-                )
-            library = _link_libraries(out, artifacts[0])
-            libraries += (*library.libraries, library.contract.bytecode)
-            address = bytes(compute_create2_address(library.contract.bytecode)).hex()
-            for reference in references:
-                start, end = 2 * reference["start"], 2 * (reference["start"] + reference["length"])
-                code = code[:start] + address + code[end:]
-    return CompiledContract(
-        Contract(artifact.output["abi"], bytes.fromhex(code)), tuple(dict.fromkeys(libraries))
-    )
+    try:
+        for file, names in (artifact.links or {}).items():
+            for name, references in names.items():
+                if not (artifacts := build.find(f"{file}:{name}")):
+                    raise unknown_name_error(
+                        f"{artifact} calls the library {file}:{name}, which {build.folder} lacks: run `forge build`, "
+                        "or add the library's artifact there."
+                    )
+                library = _link_libraries(build, _require_bytecode(artifacts)[0], (*callers, str(artifact)))
+                libraries += (*library.libraries, library.contract.bytecode)
+                address = bytes(compute_create2_address(library.contract.bytecode)).hex()
+                for reference in references:
+                    start, end = 2 * reference["start"], 2 * (reference["start"] + reference["length"])
+                    code = code[:start] + address + code[end:]
+        if placeholder := PLACEHOLDER.search(code):
+            raise invalid_config_error(
+                f"{artifact} calls the library {placeholder[0].strip('_')}, but its artifact has no `linkReferences`. "
+                "Link the bytecode, or compile the contract with Foundry, Hardhat or solc's standard JSON."
+            )
+        return CompiledContract(Contract(artifact.abi, bytes.fromhex(code)), tuple(dict.fromkeys(libraries)))
+    except (AttributeError, KeyError, TypeError, ValueError) as error:
+        raise invalid_config_error(
+            f"The artifact of {artifact} has a malformed ABI, bytecode or `linkReferences` ({error!r}). Compile the "
+            "contract again."
+        ) from error
