@@ -9,8 +9,8 @@ import json
 import os
 import stat
 import sys
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from hourglass.common.keccak import keccak
@@ -27,6 +27,10 @@ CHAIN = "HOURGLASS_PROJECT_CHAIN"
 """Environment variable with the chain ID for address lookups. Commands and agents set it automatically."""
 LOCAL_CHAIN = 31_337
 """The chain ID of local networks, and the default chain ID."""
+FORK_CHAIN = 31_339
+"""The chain ID of a local network that forks another chain. Its addresses thereby replace those of no other network."""
+LOCAL_SOURCE_CHAINS = (LOCAL_CHAIN, FORK_CHAIN)
+"""The IDs that a local network can have. They prove nothing, because rehearsals and devnets also use 31337."""
 requested_contracts: set[tuple[Path, str]] = set()
 """The (project folder, contract name) pairs that the most recently loaded workflow looked up."""
 
@@ -72,12 +76,12 @@ def look_up_address(folder: Path, name: str, chain_id: int | None) -> Address:
     requested_contracts.add((folder, name))
     current = int(os.environ.get(CHAIN, LOCAL_CHAIN))
     if chain_id is not None and chain_id != current:
-        return _destination_address(folder, name, chain_id, is_local=current == LOCAL_CHAIN)
+        return _destination_address(folder, name, chain_id, current)
     chain_id = current
     known = read_addresses(folder, chain_id).get(name)
     if known is not None:
         return _record_lookup(known, folder, name, chain_id)
-    if chain_id != LOCAL_CHAIN:
+    if chain_id not in LOCAL_SOURCE_CHAINS:
         raise DefinitionError(
             f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
             "`hourglass deploy contracts`, or add its address to the file."
@@ -85,18 +89,18 @@ def look_up_address(folder: Path, name: str, chain_id: int | None) -> Address:
     return _record_lookup(placeholder_address(name), folder, name, chain_id)
 
 
-def _destination_address(folder: Path, name: str, chain_id: int, is_local: bool) -> Address:
+def _destination_address(folder: Path, name: str, chain_id: int, current: int) -> Address:
     """Look up a contract on a destination chain. Only a placeholder depends on the current chain, and is recorded."""
     known = read_addresses(folder, chain_id).get(name)
     if known is not None:
         return known
-    if not is_local:
+    if current not in LOCAL_SOURCE_CHAINS:
         raise DefinitionError(
             f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
             f"`hourglass deploy contracts --chain {chain_id}`, or add its address to the file."
         )
     label = f"{name} on chain {chain_id}"
-    return _record_lookup(placeholder_address(label), folder, label, LOCAL_CHAIN)
+    return _record_lookup(placeholder_address(label), folder, label, current)
 
 
 def placeholder_address(name: str) -> Address:
@@ -129,6 +133,18 @@ def check_addresses_match_chain(data: bytes, chain_id: int) -> None:
             f"is chain {chain_id}: "
             f"set {CHAIN}={chain_id} before the program imports the workflow.",
         )
+
+
+def find_placeholders(chain_id: int) -> list[str]:
+    """Return the names for which `contract_address` has returned a placeholder, and that still have no address."""
+    return [
+        name
+        for address, (folder, name, lookup_chain_id) in _returned_addresses.items()
+        if lookup_chain_id == chain_id
+        and address == placeholder_address(name)
+        and (folder, name) in requested_contracts
+        and name not in read_addresses(folder, chain_id)
+    ]
 
 
 def resolved_contract_addresses(chain_id: int) -> dict[Path, dict[str, Address]]:
@@ -175,6 +191,28 @@ def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:
         raise DefinitionError(
             f'{path} must have the form {{"{chain_id}": {{"PriceFeed": "0x…"}}}}: {error}.'
         ) from error
+
+
+@contextmanager
+def temporary_addresses(folder: Path, chains: Mapping[int, dict[str, Address]]) -> Iterator[None]:
+    """Replace these chains' entries in `addresses.json` during the block, and remove them afterwards."""
+    path = folder / ADDRESSES
+    before = path.read_bytes() if path.is_file() else None
+    for chain_id, addresses in chains.items():
+        if addresses or read_addresses(folder, chain_id):
+            write_addresses(folder, chain_id, addresses)
+    try:
+        yield
+    finally:
+        with suppress(OSError, ValueError, AttributeError):  # the user may be editing the file
+            entries = json.loads(decode_text(path.read_bytes()))
+            rest = {key: value for key, value in entries.items() if key not in map(str, chains)}
+            if before is None and not rest:
+                path.unlink()
+            elif before and json.loads(decode_text(before)) == rest:
+                path.write_bytes(before)  # a release's digest covers the file's exact bytes
+            else:
+                path.write_text(json.dumps(rest, indent=2) + "\n", "utf-8")
 
 
 def write_addresses(folder: Path, chain_id: int, addresses: dict[str, Address]) -> None:

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hourglass.errors import ConfigError
-from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS
 from hourglass.reasons import Reason
 from hourglass.runtime.user_cache import cache_folder
 
@@ -49,7 +49,7 @@ def create_waiver() -> None:
 
 def find_waiver(chain_id: int) -> SandboxWaiver | None:
     """Return this user's list. Return None if the user has none, or if the chain is not the local chain."""
-    if chain_id != LOCAL_CHAIN:
+    if chain_id not in LOCAL_SOURCE_CHAINS:
         return None
     try:
         folder = cache_folder() / FOLDER_NAME

@@ -17,6 +17,7 @@ from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.local_networks import LOCAL_AVS as LOCAL_AVS
 from hourglass.chain.transactions.encoding import compute_create_address, signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
@@ -25,7 +26,6 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import (
-    ADDRESS_BYTES,
     WORD_BYTES,
     ZERO_ADDRESS,
     Address,
@@ -33,8 +33,6 @@ from hourglass.workflow.identifiers import (
     OperatorSetId,
 )
 
-LOCAL_AVS = Address(keccak(b"hourglass local avs")[-ADDRESS_BYTES:])
-"""The AVS address on local networks. No contract is deployed there, since nothing calls the AVS."""
 BALANCE_WEI = 1_000 * 10**18
 """The initial balance of aggregators and operators, far more than any test needs."""
 TABLE = "OperatorTable"

@@ -109,8 +109,7 @@ async def test_a_local_network_deploys_a_feed_for_real_chains_and_keeps_it_conne
 
 
 def imitate_real_network(service: Service, monkeypatch: pytest.MonkeyPatch, template: str) -> None:
-    for module in ("project.contracts", "project.policies", "project.resolved", "declared.feeds"):
-        monkeypatch.setattr(f"hourglass.operations.{module}.LOCAL_CHAIN", -1)
+    monkeypatch.setattr("hourglass.chain.local_networks.LOCAL_AVS", None)
     monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
     write_project(service.folder, template)
     owners = f'owners: {{{service.anvil.chain_id}: "{service.third_party}"}}'

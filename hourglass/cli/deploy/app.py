@@ -309,8 +309,8 @@ async def contracts(
 ) -> None:
     """Deploy the contracts listed in the project's hourglass.yaml, and save their addresses in addresses.json.
 
-    Contracts that already have an address on this chain are skipped. On a local chain, changed contracts are
-    redeployed.
+    Contracts that already have an address on this chain are skipped. On a local network, changed contracts are
+    redeployed. A contract whose constructor depends on msg.sender is refused, because that is the CREATE2 proxy.
     """
     folder, source, payer = require_project(), await context.chain(), await context.payer(chain)
     published = await find_published_policies(await context.payer() if chain else payer, folder, payer.chain)

@@ -22,6 +22,7 @@ from hourglass.operations.project.settings import load_project
 if TYPE_CHECKING:
     from hourglass.testing.anvil import Anvil
     from hourglass.testing.deployment import Deployment
+    from hourglass.testing.development_chain import DevelopmentChain
     from hourglass.testing.local_network import LocalNetwork
 
 POLL_S = 0.05
@@ -48,7 +49,7 @@ async def deploy_locally(
     return deployed + [replace(other, name=f"{other.name} on chain {config.chain_id}") for other in others]
 
 
-def local_chain_config(anvil: "Anvil", deployment: "Deployment") -> ChainConfig:
+def local_chain_config(anvil: "DevelopmentChain", deployment: "Deployment") -> ChainConfig:
     """Return the settings with which to connect to a local network's source chain."""
     return ChainConfig(
         rpc_url=anvil.rpc_url,

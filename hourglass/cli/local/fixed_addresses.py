@@ -11,9 +11,9 @@ from pathlib import Path
 
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.cli.local.contracts import read_local_references, resolve_locally
-from hourglass.errors import ChainError
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.mocks import constructing_at
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, read_addresses
@@ -22,9 +22,6 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import Deployment
 from hourglass.workflow.identifiers import Address
-
-MAX_RUNTIME_BYTES = 24_576
-"""The contract size limit of EIP-170, which `anvil_setCode` does not enforce."""
 
 
 def compile_if_changed(folder: Path) -> None:
@@ -50,7 +47,7 @@ async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Depl
     resolved = await resolve_locally(folder, anvil, deployment, Outlines(folder, reuses_imports=True))
     project = resolved.config
     references = with_project_references(project, await read_local_references(anvil, deployment), LOCAL_CHAIN)
-    # Constructors see the same `msg.sender` as under `hourglass deploy contracts`.
+    # Constructors see the same `msg.sender` as under `hourglass dev`: the creator for mocks, or else the proxy.
     await anvil.request("anvil_impersonateAccount", str(FACTORY))
     await anvil.fund(FACTORY, 10**21)
     for name in resolved.deployable_policies(warnings.warn):
@@ -62,24 +59,16 @@ async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Depl
             await _construct(anvil, f"a library of {name}", compute_create2_address(library, SALT), library)
         code = creation_code(folder, contract, arguments, {**references, **deployed})
         deployed[name] = recorded.get(name) or placeholder_address(name)
-        await _construct(anvil, name, deployed[name], code)
+        caller = deployment.admin.address if name in project.stand_ins else FACTORY
+        await _construct(anvil, name, deployed[name], code, caller)
     await anvil.request("anvil_stopImpersonatingAccount", str(FACTORY))
     return deployed
 
 
-async def _construct(anvil: Anvil, name: str, address: Address, creation: bytes) -> None:
-    call = {"from": str(FACTORY), "to": str(address)}
-    await anvil.request("anvil_setCode", str(address), f"0x{creation.hex()}")
-    await anvil.request("anvil_setNonce", str(address), "0x1")  # as after CREATE2 (EIP-161)
-    try:
-        runtime = await anvil.request("eth_call", call, "latest")
-        receipt = await anvil.request("eth_sendTransactionSync", call)
-    except ChainError as error:
-        raise invalid_config_error(f"The constructor of {name} failed: {error.detail}") from error
-    if receipt["status"] != "0x1":
-        raise invalid_config_error(f"The constructor of {name} reverted.")
-    if (size := len(runtime) // 2 - 1) > MAX_RUNTIME_BYTES:
-        raise invalid_config_error(
-            f"{name} has {size:,} bytes of code, but Ethereum allows {MAX_RUNTIME_BYTES:,}."
-        )
-    await anvil.request("anvil_setCode", str(address), runtime)
+async def _construct(
+    anvil: Anvil, name: str, address: Address, creation: bytes, caller: Address = FACTORY
+) -> None:
+    async with constructing_at(anvil.rpc, name, address, creation, caller):
+        receipt = await anvil.request("eth_sendTransactionSync", {"from": str(caller), "to": str(address)})
+        if receipt["status"] != "0x1":
+            raise invalid_config_error(f"The constructor of {name} reverted.")

@@ -12,6 +12,7 @@ from rich.text import Text
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import Currency
+from hourglass.chain.local_networks import is_local_network
 from hourglass.chain.registration import require_hash_storage
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.findings import MARKS
@@ -28,6 +29,7 @@ from hourglass.extensions.delivery.contracts.remote_consumers import reports_cli
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.changes import review_contracts
+from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.settings import find_project, load_project
 from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.local_source import definition_on_network
@@ -47,7 +49,6 @@ from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
-from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
@@ -118,7 +119,7 @@ async def review_workflow(
     except DefinitionError as error:
         return WorkflowReview(name, None, [Finding(Severity.ERROR, error.rule, error.detail)])
     findings = offline_findings(workflow, definition, triggers)
-    findings = [*findings, *_review_stakes(spec, definition, network)]
+    findings = [*findings, *await _review_stakes(spec, definition, network)]
     starts = len(workflow.schedules) + len(workflow.awaited) + len(workflow.awaited_results)
     tolerances: dict[int, StakeTolerance] = {
         phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))
@@ -143,8 +144,7 @@ async def review_workflow(
     return _with_estimates(online, spec, workflow, network_review.tariff or ASSUMED_TARIFF)
 
 
-def _review_stakes(spec: str, definition: WorkflowDefinition, network: NetworkConfig | None) -> list[Finding]:
-    """Warn about a tiny stake where it can become immutable: on a real network, or in a policy that follows it."""
+def _find_policies(spec: str, definition: WorkflowDefinition) -> list[PolicyConfig]:
     file, policies = Path(spec.partition(":")[0]).resolve(), []
     with suppress(ConfigError):  # the commands that need the file report its errors
         if folder := find_project(file if file.is_file() else None):
@@ -154,10 +154,21 @@ def _review_stakes(spec: str, definition: WorkflowDefinition, network: NetworkCo
                 if policy.workflow in ("", definition.name)
                 or (folder / policy.workflow.partition(":")[0]).resolve() == file
             ]
-    is_real = network is not None and network.chain.chain_id != LOCAL_CHAIN
-    if is_real or any(policy.follows_workflow for policy in policies):
-        return review_stakes(definition, next(iter(policies), None))
-    return []
+    return policies
+
+
+async def _review_stakes(
+    spec: str, definition: WorkflowDefinition, network: NetworkConfig | None
+) -> list[Finding]:
+    """Warn about a tiny stake where it can become immutable: on a real network, or in a policy that follows it."""
+    policies = _find_policies(spec, definition)
+    findings = review_stakes(definition, next(iter(policies), None))
+    if not findings or any(policy.follows_workflow for policy in policies):
+        return findings
+    if network is None:
+        return []
+    async with network.connect(monotonic=True) as chain:
+        return [] if await is_local_network(chain) else findings
 
 
 def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tariff: Tariff) -> WorkflowReview:

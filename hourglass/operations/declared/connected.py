@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from hourglass.chain.local_networks import is_local_network
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
@@ -32,7 +33,6 @@ from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.settings import ProjectConfig, find_project, load_project
 from hourglass.operations.project.stated_decimals import LiteralDecimals
 from hourglass.operations.running_executions import versions_newest_first
-from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -64,7 +64,7 @@ async def find_feeds(
         with naming_settings(f"feeds.{name}"):
             index = choose_phase(config, integers, definition)
             chain_ids = config.chains or (*known, *unlisted)
-            if source_id == LOCAL_CHAIN and {*known, LOCAL_CHAIN + 1}.isdisjoint(chain_ids):
+            if {*known, source_id + 1}.isdisjoint(chain_ids) and await is_local_network(payer.chain):
                 # The local chains stand in for the real ones.
                 chain_ids = tuple(each for each in known if (index, each) not in taken)
             for chain_id in dict.fromkeys(chain_ids):

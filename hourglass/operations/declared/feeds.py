@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.local_networks import is_local_network
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import (
@@ -43,7 +44,6 @@ from hourglass.operations.project.policies import require_separate_owner
 from hourglass.operations.project.policy_terms import require_no_relaxation
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
-from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.durations import exact_duration
@@ -83,7 +83,7 @@ class PolicyPlanner:
             if self.address is None:
                 await self._plan_policy()
             # `hourglass dev` replaces a listed policy's delay and owner.
-            elif not (is_listed and self.site.source.chain.chain_id == LOCAL_CHAIN):
+            elif not (is_listed and await is_local_network(self.site.source.chain)):
                 await self._check_policy(TrustPolicy(chain, self.address), deployed)
         for feed in feeds:
             with naming_settings(f"feeds.{feed.name}"):
@@ -113,25 +113,25 @@ class PolicyPlanner:
         )
 
     async def _plan_policy(self) -> None:
-        terms, target, source_id = await self._terms(), self.site.target, self.site.source.chain.chain_id
+        terms, target = await self._terms(), self.site.target
+        is_local = await is_local_network(self.site.source.chain)
         definition = self.version.definition
         latest = await self.site.source.chain.latest_workflow(self.version.creator, definition.name)
         require_no_relaxation(self.project.policies[self.name], definition, latest)
         rules = choose_rules(terms, self.version)
         check_rules(rules, self.version)
         await require_guard(target, self.site.destination_id)
-        if terms.min_stake is None and not rules.min_stake and source_id != LOCAL_CHAIN:
+        if terms.min_stake is None and not rules.min_stake and not is_local:
             raise invalid_config_error(
                 "A phase has no `required_stake`, so operators with little stake could certify its results. Set it "
                 'for every phase, as in `Workflow(…, required_stake="100 ether")`. To accept any stake, give the '
                 "policy `min_stake: 0`."
             )
         # Earlier releases accepted a tiny stake beside `operator_sets`.
-        if self.project.policies[self.name].follows_workflow and source_id != LOCAL_CHAIN:
+        if self.project.policies[self.name].follows_workflow and not is_local:
             require_plausible_stake(rules.min_stake, self.project.policies[self.name])
-        await require_separate_owner(
-            target.chain, {"source_chain_id": source_id, "owner": terms.owner, "creator": target.address}
-        )
+        if not is_local:
+            await require_separate_owner(target.chain, terms.owner, target.address)
         if terms.owner != target.address and not await target.chain.has_code(terms.owner):
             self.plan.notes.append(
                 f"! {terms.owner} will own the policy {self.name} on chain {self._chain_id}, and is no contract "

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import SALT
+from hourglass.chain.local_networks import is_local_network
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
@@ -51,7 +52,8 @@ class Site:
 
     async def deploy(self, name: str, code: bytes, salt: bytes = SALT) -> DeployedContract:
         """Deploy a contract on the target chain, unless it already exists. Raises ConfigError or ChainError."""
-        warn_if_unguarded(self.target.progress, self.target.chain.chain_id, name, load_contract(name))
+        if not await is_local_network(self.source.chain):
+            warn_if_unguarded(self.target.progress, self.target.chain.chain_id, name, load_contract(name))
         address, gas_used = await self.target.deploy(name, code, salt)
         return DeployedContract(name, address, self.target.chain.chain_id, gas_used)
 

@@ -118,7 +118,7 @@ async def connect_consumer(
         reports, chain_id = await open_reports(payer.chain, payer.network.chain), ChainId(consumer.chain_id)
         assert reports is not None, "settings with destination chains always configure the Reports contract"
         before = await reports.get_consumer(workflow.workflow_id, phase, chain_id)
-        wanted = with_default_confirmations(consumer, payer.chain.chain_id)
+        wanted = await with_default_confirmations(consumer, payer.chain)
         call = reports.build_set_consumer_call(workflow.workflow_id, phase, chain_id, wanted)
     if before is not None and before.account == consumer.account:
         return

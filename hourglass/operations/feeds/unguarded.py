@@ -1,11 +1,8 @@
-"""Warns before a consumer without a trust policy is deployed on a public chain."""
+"""Warns before a consumer without a trust policy is deployed outside a local network."""
 
 from hourglass.chain.codec import Contract
 from hourglass.operations.progress import Progress
-from hourglass.project.contract_addresses import LOCAL_CHAIN
 
-LOCAL_CHAINS = (LOCAL_CHAIN, LOCAL_CHAIN + 1)
-"""The source and destination chains of local networks and rehearsals."""
 CONSUMER_FUNCTIONS = ("onResult", "onReport", "tableOverlap")
 """A function of each kind of consumer: result consumers, CRE receivers and stream feeds."""
 RISK = "the creator's key alone can decide what it receives"
@@ -18,8 +15,8 @@ def is_unguarded_consumer(contract: Contract) -> bool:
 
 
 def warn_if_unguarded(progress: Progress, chain_id: int, name: str, contract: Contract) -> None:
-    """Warn if the contract that is about to be deployed is an unguarded consumer, unless the chain is local."""
-    if chain_id in LOCAL_CHAINS or not is_unguarded_consumer(contract):
+    """Warn if the contract that is about to be deployed is an unguarded consumer."""
+    if not is_unguarded_consumer(contract):
         return
     # WorkflowStarter has no guarded variant.
     remedy = (

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Sequence
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
+from hourglass.chain.local_networks import is_local_network
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.running_executions import versions_newest_first
-from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
@@ -59,7 +59,7 @@ async def objection_to_meanings(
     for index in indices:
         if objection := await _predict_rejection(policy, versions, definition, index):
             return objection + (
-                ". With `hourglass dev`, restart it" if source.chain_id == LOCAL_CHAIN else ""
+                ". With `hourglass dev`, restart it" if await is_local_network(source) else ""
             )
     return ""
 

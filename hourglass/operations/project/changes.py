@@ -4,6 +4,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.local_networks import is_local_network
 from hourglass.errors import ConfigError
 from hourglass.operations.project.contracts import creation_code, unchanged_addresses
 from hourglass.operations.project.outlines import Outlines
@@ -12,11 +13,13 @@ from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.project.contract_addresses import (
     ADDRESSES,
-    LOCAL_CHAIN,
+    LOCAL_SOURCE_CHAINS,
     PROJECT,
+    find_placeholders,
     read_addresses,
     resolved_contract_addresses,
 )
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address
@@ -36,12 +39,15 @@ def changed_contracts(
     resolved = resolved or ResolvedProject.offline(folder)
     project, changed = resolved.config, {}
     # Mock contracts (`stand_ins`) exist only on a local chain. Other chains use the real contracts.
-    contracts = project.all_contracts if chain_id == LOCAL_CHAIN else project.contracts
+    contracts = project.all_contracts if chain_id in LOCAL_SOURCE_CHAINS else project.contracts
     if references.get("source_chain_id", chain_id) != chain_id:
         contracts = project.destination_contracts
     references = with_project_references(project, references, chain_id)
     for name in (*project.policies, *contracts):
-        if name not in deployed or name in resolved.adopted:
+        origin = deployed.get(name)
+        if contracts is not project.destination_contracts:
+            origin = resolved.mock_origins.get(name, origin)
+        if name not in deployed or origin is None or name in resolved.adopted:
             continue
         with suppress(ConfigError):
             if name in project.policies:
@@ -49,7 +55,7 @@ def changed_contracts(
             else:
                 contract, arguments = resolved.contract(name, contracts[name])
                 code = creation_code(folder, contract, arguments, {**references, **deployed})
-            if deployed[name] not in unchanged_addresses(name, contract, code):
+            if origin not in unchanged_addresses(name, contract, code):
                 changed[name] = deployed[name]
     return changed
 
@@ -66,7 +72,16 @@ def changed_contract_message(name: str, address: Address) -> str:
 async def review_contracts(
     chain: EvmChain, definition: WorkflowDefinition, creator: Address | None, deliveries: Address | None
 ) -> tuple[Finding, ...]:
-    """Return a warning for each project contract that the workflow refers to and that has changed or is missing."""
+    """Return a warning for each project contract that the workflow refers to and that has changed or is missing.
+
+    Raises ConfigError if the workflow has a placeholder address outside a local network.
+    """
+    # `contract_address` knows only the chain ID, so it cannot reject a missing address in a rehearsal.
+    if (missing := find_placeholders(chain.chain_id)) and not await is_local_network(chain):
+        raise invalid_config_error(
+            f"{ADDRESSES} has no address of {missing[0]!r} on chain {chain.chain_id}: deploy the contract with "
+            "`hourglass deploy contracts`, or add its address to the file."
+        )
     findings = []
     phases = {consumer.account: index for index, consumer in definition.consumers.items()}
     for folder, contracts in resolved_contract_addresses(chain.chain_id).items():

@@ -1,7 +1,7 @@
 """Deploys a project's contracts, and saves their addresses in the project."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,8 +10,9 @@ from typing import Any
 from yaml import SafeLoader
 
 from hourglass.chain.builds import FIRST_HALTING_RELEASE, GUARDED_FEEDS, in_every_build
+from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.create2 import FACTORY, compute_create2_address, deploy_if_missing
 from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
@@ -19,20 +20,22 @@ from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.creations import Creation, create2_salt, find_caller_dependent
 from hourglass.operations.project.descriptions import describe_arguments, describe_policy
 from hourglass.operations.project.feed_settings import HASHED_TEXT
+from hourglass.operations.project.mocks import constructing_at, mark_as_mock
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
 from hourglass.operations.project.policy_terms import explain_rejection, require_no_relaxation
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
-from hourglass.operations.project.settings import ContractSpec, load_project
+from hourglass.operations.project.settings import ContractSpec
 from hourglass.operations.project.stated_decimals import read_stated_decimals
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
-from hourglass.operations.safe_mode import is_simulated
+from hourglass.operations.safe_mode import is_for_safe, is_simulated
 from hourglass.project.contract_addresses import (
     ADDRESSES,
-    LOCAL_CHAIN,
+    LOCAL_SOURCE_CHAINS,
     PROJECT,
     read_addresses,
     write_addresses,
@@ -68,18 +71,6 @@ class DeployOptions:
     is_dry_run: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class _Creation:
-    """An entry that has no address yet, or one that it may lose."""
-
-    name: str
-    contract: str
-    code: bytes
-    terms: Sequence[str]
-    arguments: Sequence[Any] = ()
-    libraries: Sequence[bytes] = ()
-
-
 async def deploy_contracts(
     folder: Path,
     chain: EvmChain,
@@ -88,22 +79,14 @@ async def deploy_contracts(
     outlines: Outlines | None = None,
     options: DeployOptions | None = None,
 ) -> list[DeployedProjectContract]:
-    """Deploy the project's contracts that have no address on this chain. On a local chain, also redeploy changed ones.
+    """Deploy the project's contracts that have no address on this chain, and on a local network the changed ones.
 
     Raises ConfigError or ChainError. The addresses of contracts deployed before the error are still saved.
     """
-    project = load_project(folder)
-    is_local = chain.chain_id == LOCAL_CHAIN
-    known = {} if is_local else read_addresses(folder, chain.chain_id)
-    if missing := [name for name in project.stand_ins if name not in known and not is_local]:
-        raise invalid_config_error(
-            f"{missing[0]} is only deployed on local networks: write its address on chain {chain.chain_id} into "
-            f"{folder / ADDRESSES}."
-        )
     references = await read_references(chain, sender.account.address, deliveries)
     resolved = await ResolvedProject.read(folder, chain, outlines=outlines)
     deployer = _Deployer(resolved, chain, chain, sender, references, options or DeployOptions())
-    return await deployer.deploy(project.all_contracts, known)
+    return await deployer.deploy(resolved.config.all_contracts)
 
 
 async def deploy_destination_contracts(
@@ -120,11 +103,10 @@ async def deploy_destination_contracts(
     """
     chain = sender.chain
     assert isinstance(chain, EvmChain)
-    known = {} if source.chain_id == LOCAL_CHAIN else read_addresses(folder, chain.chain_id)
     references = await read_references(source, sender.account.address, deliveries, chain)
     resolved = await ResolvedProject.read(folder, source, chain, outlines)
     deployer = _Deployer(resolved, source, chain, sender, references, options or DeployOptions())
-    return await deployer.deploy(resolved.config.destination_contracts, known)
+    return await deployer.deploy(resolved.config.destination_contracts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,16 +120,17 @@ class _Deployer:
     references: References
     options: DeployOptions
 
-    async def deploy(
-        self, contracts: Mapping[str, ContractSpec], known: dict[str, Address]
-    ) -> list[DeployedProjectContract]:
-        """Deploy the policies and contracts that are not in `known`, and save each new address."""
+    async def deploy(self, contracts: Mapping[str, ContractSpec]) -> list[DeployedProjectContract]:
+        """Deploy the policies and contracts that need it, and save each new address."""
         folder, chain, note = self.project.folder, self.chain, self.sender.progress.note
-        recorded = {}
-        with suppress(DefinitionError):  # a local chain's invalid entries are overwritten
-            recorded = read_addresses(folder, chain.chain_id)
+        entries = {*self.project.config.policies, *contracts}
+        recorded = await self._read_recorded(entries)
+        known = {
+            name: address for name, address in recorded.items() if self._is_final(name, address, entries)
+        }
         # Build every entry first, so that a mistake in the last one costs no gas.
         addresses, creations = await self._plan(contracts, known, recorded)
+        in_place = await self._check_callers(addresses, creations)
         for name, creation in creations.items():
             if self.options.shows_terms and not await chain.has_code(addresses[name]):
                 note(f"→ {name} will be a {creation.contract} at {addresses[name]}, deployed with:")
@@ -157,25 +140,89 @@ class _Deployer:
             note("This was a dry run. Nothing was sent.")
             return [DeployedProjectContract(name, address, 0) for name, address in addresses.items()]
         deployed = []
+        saved = {name: address for name, address in recorded.items() if name in known or name in addresses}
         for name, address in addresses.items():
             gas_used = 0
             if name in creations:
-                gas_used = await self._create(creations[name], addresses, recorded.get(name))
+                gas_used = await self._create(
+                    creations[name], addresses, recorded.get(name), name in in_place
+                )
             if name not in known:
-                known[name] = address
+                saved[name] = address
                 if not is_simulated():
-                    write_addresses(folder, chain.chain_id, known)
+                    write_addresses(folder, chain.chain_id, saved)
             deployed.append(DeployedProjectContract(name, address, gas_used))
         if is_simulated():
             note(f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}.")
         return deployed
+
+    @property
+    def _mocks(self) -> Collection[str]:
+        """The names of the entries that may be deployed as mocks."""
+        return self.project.config.stand_ins if self.project.is_local and self.chain is self.source else ()
+
+    async def _read_recorded(self, entries: Collection[str]) -> dict[str, Address]:
+        """Return the chain's entries in `addresses.json`. Raises ConfigError if a real contract is missing."""
+        project, chain = self.project, self.chain
+        if project.is_local:
+            with suppress(DefinitionError):  # a local network overwrites invalid entries
+                return read_addresses(project.folder, chain.chain_id)
+            return {}
+        recorded = read_addresses(project.folder, chain.chain_id)
+        if self.source.chain_id in LOCAL_SOURCE_CHAINS:
+            # `hourglass dev` and earlier rehearsals leave their addresses under the same chain ID.
+            recorded = {
+                name: address
+                for name, address in recorded.items()
+                if name not in entries or await chain.has_code(address)
+            }
+        for name in project.config.stand_ins if chain is self.source else ():
+            if name not in recorded:
+                raise invalid_config_error(
+                    f"{name} is only deployed on local networks: write its address on chain {chain.chain_id} into "
+                    f"{project.folder / ADDRESSES}. The contract must exist there. To deploy the mock instead, move "
+                    f"it from `stand_ins` to `contracts` in {PROJECT}."
+                )
+        return recorded
+
+    def _is_final(self, name: str, address: Address, entries: Collection[str]) -> bool:
+        """Return True if a recorded address stays as it is, even if the project's entry has changed."""
+        if name in self._mocks:
+            # Only a mock at its own CREATE2 address is known to have got that address from this module.
+            return self.project.mock_origins.get(name, address) != address
+        return not self.project.is_local or name not in entries
+
+    async def _check_callers(
+        self, addresses: Mapping[str, Address], creations: Mapping[str, Creation]
+    ) -> set[str]:
+        """Reject contracts that would belong to the CREATE2 proxy. Return the mocks that the creator must construct."""
+        note = self.sender.progress.note
+        planned = [
+            (creation, addresses[name])
+            for name, creation in creations.items()
+            if not await self.chain.has_code(addresses[name])
+        ]
+        in_place = {creation.name for creation, address in planned if address != creation.create2_address}
+        for name in await find_caller_dependent(self.chain, self.sender.account.address, planned, note):
+            if name in self._mocks and not is_for_safe():
+                in_place.add(name)
+                continue
+            problem = (
+                f"The constructor of {name} gives a role or tokens to msg.sender, or otherwise depends on it. That "
+                f"caller is the CREATE2 proxy {FACTORY}, which nobody controls. Pass the account as an argument, such "
+                f"as $owner or $creator, or deploy the contract yourself and write its address into {ADDRESSES}."
+            )
+            if not self.project.is_local:
+                raise invalid_config_error(problem)
+            note(f"! {problem} Only a local network deploys it as it is.")
+        return in_place
 
     async def _plan(
         self,
         contracts: Mapping[str, ContractSpec],
         known: Mapping[str, Address],
         recorded: Mapping[str, Address],
-    ) -> tuple[dict[str, Address], dict[str, _Creation]]:
+    ) -> tuple[dict[str, Address], dict[str, Creation]]:
         """Return each entry's address, and the entries to create. Nothing is sent."""
         project, chain, note = self.project, self.chain, self.sender.progress.note
         names = project.deployable_policies(note)
@@ -183,7 +230,7 @@ class _Deployer:
             name: project.contract(name, spec) for name, spec in contracts.items() if name not in known
         }
         network = with_project_references(project.config, self.references, chain.chain_id)
-        addresses, creations = dict[str, Address](), dict[str, _Creation]()
+        addresses, creations = dict[str, Address](), dict[str, Creation]()
         for name in (*names, *contracts):
             if name in known or (name in project.adopted and name in self.options.published):
                 addresses[name] = known.get(name) or recorded[name]
@@ -204,20 +251,22 @@ class _Deployer:
             unchanged = unchanged_addresses(name, creation.contract, creation.code)
             if kept and kept in unchanged and await chain.has_code(kept):
                 addresses[name] = kept
-            else:
-                addresses[name] = compute_create2_address(creation.code, create2_salt(name))
-                creations[name] = creation
+                continue
+            addresses[name], creations[name] = creation.create2_address, creation
+            if kept and name in self._mocks and name not in project.mock_origins and not is_for_safe():
+                addresses[name] = kept  # the user may have written it, so the mock goes there
         return addresses, creations
 
     def _build_contract(
         self, name: str, spec: ContractSpec, contract: str, arguments: list[Any], references: References
-    ) -> _Creation:
+    ) -> Creation:
         folder = self.project.folder
         code, compiled = (
             creation_code(folder, contract, arguments, references),
             compiled_contract(folder, contract),
         )
-        warn_if_unguarded(self.sender.progress, self.chain.chain_id, name, compiled.contract)
+        if not self.project.is_local:
+            warn_if_unguarded(self.sender.progress, self.chain.chain_id, name, compiled.contract)
         terms = []
         if self.options.shows_terms:
             labels = {
@@ -228,13 +277,14 @@ class _Deployer:
             labels["phase_index"] = self.project.phase_name(name, spec)
             values = _convert_arguments(compiled.contract.constructor, arguments, references, folder)
             terms = list(describe_arguments(compiled.contract.constructor_inputs, values, labels))
-        return _Creation(name, contract, code, terms, arguments, compiled.libraries)
+        return Creation(name, contract, code, terms, arguments, compiled.libraries, compiled.is_bundled)
 
-    async def _build_policy(self, name: str, references: References) -> _Creation:
+    async def _build_policy(self, name: str, references: References) -> Creation:
         project = self.project
         policy, stated = project.policy(name), project.config.policies[name]
         code = policy_code(policy, references)
-        await require_separate_owner(self.chain, references)
+        if not project.is_local:
+            await require_separate_owner(self.chain, references["owner"], self.sender.account.address)
         if stated.follows_workflow:
             definition = project.outlines.find(stated.workflow).definition
             with naming_entry(f"policies.{name}"):
@@ -248,21 +298,33 @@ class _Deployer:
                         raise invalid_config_error(rejection)
                     self.sender.progress.note(f"! {name}: {rejection}")
         terms = describe_policy(policy, references["owner"], project.is_local)
-        return _Creation(name, "TrustPolicy", code, terms)
+        return Creation(name, "TrustPolicy", code, terms)
 
     async def _create(
-        self, creation: _Creation, addresses: Mapping[str, Address], earlier: Address | None
+        self, creation: Creation, addresses: Mapping[str, Address], earlier: Address | None, is_in_place: bool
     ) -> int:
         """Deploy an entry, and return the gas used."""
         chain, sender, name, gas_used = self.chain, self.sender, creation.name, 0
         await self._check_subscription(creation.arguments, addresses)  # a new policy exists only now
         for library in creation.libraries:
             gas_used += await deploy_if_missing(chain, sender, library)
-        gas_used += await deploy_if_missing(
-            chain, sender, creation.code, create2_salt(name), creation.contract
-        )
-        if earlier and await chain.has_code(earlier):
-            sender.progress.note(f"! {name} has changed, so {addresses[name]} replaces {earlier}.")
+        address, is_new = addresses[name], not await chain.has_code(addresses[name])
+        if is_in_place:
+            async with constructing_at(chain.rpc, name, address, creation.code, sender.account.address):
+                call = CallContract(address, b"")
+                gas_used += (await sender.send(call)).gas_used
+        else:
+            gas_used += await deploy_if_missing(
+                chain, sender, creation.code, create2_salt(name), creation.contract
+            )
+        if is_new and name in self._mocks and not is_for_safe():
+            await mark_as_mock(chain.rpc, address, creation.create2_address)
+        if earlier and earlier != address and await chain.has_code(earlier):
+            sender.progress.note(f"! {name} has changed, so {address} replaces {earlier}.")
+        elif earlier and earlier != address:
+            sender.progress.note(
+                f"{name} is not at {earlier} on this network, so {address} replaces that entry."
+            )
         if creation.contract in RELAYED_FEEDS:
             await self._warn_about_earlier_feeds(name, addresses[name])
         return gas_used
@@ -304,11 +366,6 @@ def _mentions(argument: object, reference: str) -> bool:
     if isinstance(argument, list):
         return any(_mentions(item, reference) for item in argument)
     return argument == reference
-
-
-def create2_salt(name: str) -> bytes:
-    """Derive a CREATE2 salt from a contract's name, so that identical contracts get different addresses."""
-    return bytes(keccak(name.encode()))
 
 
 def unchanged_addresses(name: str, contract: str, code: bytes) -> set[Address]:

@@ -2,6 +2,7 @@
 
 from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
+from hourglass.chain.local_networks import is_local
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import (
     PolicyAccounts,
@@ -12,7 +13,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.references import References
 from hourglass.operations.project.settings import ProjectConfig
-from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT
+from hourglass.project.contract_addresses import PROJECT
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, OperatorSetId
 
@@ -20,26 +21,25 @@ LOCAL_DELAY_S = 1
 """The shortest delay. With none, the policy would be pinned."""
 
 
+def _is_local(references: References) -> bool:
+    return is_local(references.get("source_chain_id"), references.get("avs"))
+
+
 def with_project_references(project: ProjectConfig, network: References, chain_id: int) -> References:
     """Add `$owner`, the payload hashes and the policies' stakes to a network's references, for this chain."""
     added: dict[str, Address | int | bytes] = {"no_payload": keccak(b""), "any_payload": bytes(WORD_BYTES)}
     # A feed rejects a minimum of zero.
     added |= {f"{name}.min_stake": policy.min_stake or 1 for name, policy in project.policies.items()}
-    if network.get("source_chain_id") == LOCAL_CHAIN and isinstance(
-        creator := network.get("creator"), Address
-    ):
+    if _is_local(network) and isinstance(creator := network.get("creator"), Address):
         added["owner"] = creator
     elif chain_id in project.owners:
         added["owner"] = Address.parse(project.owners[chain_id])
     return {**network, **added}
 
 
-async def require_separate_owner(chain: EvmChain, references: References) -> None:
-    """Raise ConfigError if the creator's key would own a policy on a real network. A multisig may have both roles."""
-    owner = references.get("owner")
-    if references.get("source_chain_id") == LOCAL_CHAIN or owner != references.get("creator"):
-        return
-    if isinstance(owner, Address) and not await is_contract_account(chain, owner):
+async def require_separate_owner(chain: EvmChain, owner: object, creator: Address) -> None:
+    """Raise ConfigError if the creator's key would own a policy. A multisig may have both roles."""
+    if owner == creator and not await is_contract_account(chain, creator):
         raise invalid_config_error(
             f"`owners` names the creator's own key {owner} on chain {chain.chain_id}, so a thief of that key could "
             f"override every veto. Name a multisig or a timelock in {PROJECT}."
@@ -67,21 +67,21 @@ def policy_code(config: PolicyConfig, references: References) -> bytes:
         )
     if not isinstance(creator, Address) or not isinstance(avs, Address):
         raise invalid_config_error("A policy needs the workflow's creator, and the state machine's AVS.")
-    is_local = references.get("source_chain_id") == LOCAL_CHAIN
-    if config.min_stake is None and not is_local:
+    is_relaxed = _is_local(references)
+    if config.min_stake is None and not is_relaxed:
         raise invalid_config_error(
             f"The policy of {config.workflow!r} has no `min_stake`, so operators with little stake could certify its "
             "results. Give the workflow a stake, such as half of the operator set's: `Workflow(…, required_stake=\"100 "
             f'ether")`. If the policy in {PROJECT} lists `operator_sets`, also set its `min_stake` to that amount. To '
             "accept any stake, write `min_stake: 0`."
         )
-    delay_s = LOCAL_DELAY_S if is_local else config.delay
+    delay_s = LOCAL_DELAY_S if is_relaxed else config.delay
     sets = tuple(OperatorSetId(avs, number) for number in config.operator_sets)
     times = delay_s, default_overlap_s(delay_s)
     rules = PolicyRules(
         avs, sets, config.min_threshold, config.min_stake or 0, *times, config.allow_trigger_sources
     )
     # Nobody starts executions from the zero address. Listing it takes the choice of starters from the creator.
-    starters = [creator if is_local else ZERO_ADDRESS] if config.list_starters else []
+    starters = [creator if is_relaxed else ZERO_ADDRESS] if config.list_starters else []
     accounts = PolicyAccounts(guard, owner, creator, starters)
     return policy_creation_code(accounts, rules, config.workflow)

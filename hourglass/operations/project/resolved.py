@@ -7,11 +7,13 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.local_networks import is_local_network
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.implied_arguments import ImpliedArguments, SetKey
+from hourglass.operations.project.mocks import read_mock_origin
 from hourglass.operations.project.named_arguments import order_arguments
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
@@ -23,9 +25,9 @@ from hourglass.operations.project.settings import (
     contract_name,
     load_project,
 )
-from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, read_addresses
+from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import ZERO_ADDRESS
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +43,8 @@ class ResolvedProject:
     uses_ecdsa: Mapping[SetKey, bool] = field(default_factory=dict)
     adopted: frozenset[str] = frozenset()
     """The listed policies that `release publish` has deployed. That command compares them with the project."""
+    mock_origins: Mapping[str, Address | None] = field(default_factory=dict)
+    """For the `stand_ins` on the chain: the CREATE2 address of the mock's code, or None for a real contract."""
 
     @classmethod
     def offline(cls, folder: Path, outlines: Outlines | None = None) -> "ResolvedProject":
@@ -52,7 +56,7 @@ class ResolvedProject:
         cls, folder: Path, source: EvmChain, target: EvmChain | None = None, outlines: Outlines | None = None
     ) -> "ResolvedProject":
         """Return the project for the source chain, or for `target`. Raises ConfigError or ChainError."""
-        project = replace(cls.offline(folder, outlines), is_local=source.chain_id == LOCAL_CHAIN)
+        project = replace(cls.offline(folder, outlines), is_local=await is_local_network(source))
         deployed: dict[str, DeployedTerms] = {}
         target = target or source
         for chain in (source,) if target is source else (source, target):
@@ -62,6 +66,7 @@ class ResolvedProject:
             deployed=deployed,
             uses_ecdsa=await project._read_key_types(source),
             adopted=await project._find_adopted(target),
+            mock_origins=await project._read_mock_origins(source),
         )
 
     def policy(self, name: str) -> PolicyConfig:
@@ -147,6 +152,18 @@ class ResolvedProject:
                 )
                 found[name] = DeployedTerms((await policy.state()).rules, bool(lists_starters), is_final)
         return found
+
+    async def _read_mock_origins(self, source: EvmChain) -> dict[str, Address | None]:
+        if not (self.is_local and self.config.stand_ins):
+            return dict.fromkeys(self.config.stand_ins)
+        listed: dict[str, Address] = {}
+        with suppress(DefinitionError):  # a local network overwrites invalid entries
+            listed = read_addresses(self.folder, source.chain_id)
+        return {
+            name: await read_mock_origin(source.rpc, listed[name])
+            for name in self.config.stand_ins
+            if name in listed and await source.has_code(listed[name])
+        }
 
     async def _find_adopted(self, chain: EvmChain) -> frozenset[str]:
         names, found = {feed.policy for feed in self.config.feeds.values()}, set()

@@ -4,7 +4,7 @@ import asyncio
 
 from hourglass.chain.block_time import MEDIAN_BLOCKS, estimate_block_time_s
 from hourglass.chain.client import EvmChain
-from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding
 from hourglass.workflow.identifiers import BlockNumber
@@ -35,6 +35,6 @@ async def check_timeouts(
     An author cannot see the operators' settings, so the check assumes at least the confirmations of `avs join`.
     """
     block_s = await read_block_time_s(chain)
-    if chain.chain_id == LOCAL_CHAIN and block_s < MIN_LOCAL_BLOCK_S:
+    if chain.chain_id in LOCAL_SOURCE_CHAINS and block_s < MIN_LOCAL_BLOCK_S:
         return []
     return find_timing_warnings(definition, block_s, max(confirmations, MIN_CONFIRMATIONS))

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.local_networks import is_local_network
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.reports import EvmReports, open_reports
-from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
@@ -50,7 +50,7 @@ async def set_remote_consumers(
     gas_used = 0
     for index in map(PhaseIndex, range(len(definition.phases))):
         wanted = {
-            consumer.chain_id: with_default_confirmations(consumer, reports.chain.chain_id)
+            consumer.chain_id: await with_default_confirmations(consumer, reports.chain)
             for consumer in definition.phases[index].remote_consumers
         }
         for destination in sorted(
@@ -63,11 +63,11 @@ async def set_remote_consumers(
     return gas_used
 
 
-def with_default_confirmations(consumer: Consumer, source_chain: ChainId) -> Consumer:
+async def with_default_confirmations(consumer: Consumer, source: EvmChain) -> Consumer:
     """Fill in the default for a consumer's `confirmations`. By default, a delivery waits until the result is final.
 
-    On a local chain, the default is not to wait, because such a chain may mine blocks only on demand.
+    On a local network, the default is not to wait, because its chain may mine blocks only on demand.
     """
     if consumer.confirmations is not None:
         return consumer
-    return replace(consumer, confirmations=0 if source_chain == LOCAL_CHAIN else UNTIL_FINALIZED)
+    return replace(consumer, confirmations=0 if await is_local_network(source) else UNTIL_FINALIZED)

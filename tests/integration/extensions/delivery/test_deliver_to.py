@@ -104,7 +104,7 @@ async def test_consumers_on_other_chains_are_named_here_and_follow_the_definitio
                 GUARD, chain_id=8_453, confirmations=0
             )
             # On a public chain the default is finality, and an explicit number is kept.
-            monkeypatch.setattr("hourglass.extensions.delivery.contracts.remote_consumers.LOCAL_CHAIN", 0)
+            monkeypatch.setattr("hourglass.chain.local_networks.LOCAL_AVS", None)
             for given, stored in ((None, UNTIL_FINALIZED), (64, 64), (0, 0)):
                 await named(oracle(Consumer(GUARD, chain_id=8_453, confirmations=given), None).compile())
                 found = await reports.get_consumer(workflow_id, PhaseIndex(0), ChainId(8_453))

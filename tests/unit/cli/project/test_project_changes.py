@@ -14,7 +14,8 @@ from hourglass.chain.create2 import compute_create2_address
 from hourglass.cli.local import project as local_project
 from hourglass.cli.local.project import LocalProject
 from hourglass.operations.project.changes import changed_contracts
-from hourglass.operations.project.contracts import create2_salt, creation_code
+from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.creations import create2_salt
 from hourglass.operations.project.policies import policy_code
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project

@@ -1,0 +1,167 @@
+"""A real contract is never replaced by a mock, and no contract silently belongs to the CREATE2 proxy."""
+
+import json
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+from shared_chain import SharedChain
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.create2 import FACTORY
+from hourglass.cli.local.contracts import local_chain_config
+from hourglass.client.progress import ClientProgress
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.network_config import network_of
+from hourglass.operations.payer import ReportingSender
+from hourglass.operations.project.changes import changed_contracts, review_contracts
+from hourglass.operations.project.contracts import deploy_contracts
+from hourglass.operations.project.resolved import ResolvedProject
+from hourglass.project.contract_addresses import (
+    LOCAL_CHAIN,
+    contract_address,
+    read_addresses,
+    unrecorded_lookups,
+    write_addresses,
+)
+from hourglass.testing.chain_under_test import ONE_PHASE
+from hourglass.testing.deployment import Deployment
+from hourglass.workflow.identifiers import Address
+
+REAL, OWNER, TOKEN = (Address(bytes([number]) * 20) for number in (0x7A, 0x7B, 0x7C))
+RETURNS_CODE = "60015ff3"
+OWNED, PLAIN = "335f55" + RETURNS_CODE, "60075f55" + RETURNS_CODE
+DEPENDENT = {
+    "owner": OWNED,
+    "role or balance": "335f52600160205f20555f5f52" + RETURNS_CODE,
+    "immutable": "3360015260215ff3",
+    "hash of the caller": "335f5260205f205f555f5f52" + RETURNS_CODE,
+    "salt of a child": "335f5f5ff55f55" + RETURNS_CODE,
+}
+INDEPENDENT = {
+    "event": "335f5fa1" + RETURNS_CODE,
+    "transferred ownership": "335f55" + PLAIN,
+    "tx.origin": "325f55" + RETURNS_CODE,
+}
+POLICY = "policies: {Policy: {workflow: w, operator_sets: [1], min_stake: 1 ether, delay: 2d}}\n"
+
+
+@dataclass
+class Project:
+    folder: Path
+    chain: EvmChain
+    deployment: Deployment
+    notes: list[str] = field(default_factory=list)
+
+    def write(self, settings: str, **codes: str) -> None:
+        (self.folder / "hourglass.yaml").write_text(settings)
+        (self.folder / "out").mkdir(exist_ok=True)
+        for name, code in codes.items():
+            (self.folder / "out" / f"{name}.json").write_text(json.dumps({"abi": [], "bytecode": code}))
+
+    async def deploy(self) -> dict[str, Address]:
+        network = network_of(self.chain, self.deployment.deliveries)
+        progress = ClientProgress(self.notes.append)
+        sender = ReportingSender.for_network(self.chain, network, self.deployment.admin, progress)
+        await deploy_contracts(self.folder, self.chain, sender, self.deployment.deliveries)
+        return read_addresses(self.folder, LOCAL_CHAIN)
+
+    async def first_slot(self, address: Address) -> int:
+        return int(await self.chain.rpc.request("eth_getStorageAt", str(address), "0x0", "latest"), 16)
+
+    async def changed(self) -> set[str]:
+        return {
+            *changed_contracts(
+                self.folder, LOCAL_CHAIN, {}, await ResolvedProject.read(self.folder, self.chain)
+            )
+        }
+
+
+@pytest.fixture
+async def project(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Project]:
+    async with (
+        shared_chain.as_deployed() as (anvil, deployment),
+        EvmChain.connect(local_chain_config(anvil, deployment)) as chain,
+    ):
+        await anvil.request("anvil_setCode", str(REAL), "0x00")
+        yield Project(tmp_path, chain, deployment)
+
+
+@pytest.fixture
+def rehearsal(project: Project, monkeypatch: pytest.MonkeyPatch) -> Project:
+    """A network that has the chain ID 31337, and another AVS than local networks have."""
+    monkeypatch.setattr("hourglass.chain.local_networks.LOCAL_AVS", OWNER)
+    return project
+
+
+async def test_a_rehearsal_keeps_the_real_contract_and_the_policys_terms(rehearsal: Project) -> None:
+    rehearsal.write(f"{POLICY}stand_ins: {{Target: [Mock]}}\n", Mock=PLAIN)
+    stale = {"Policy": TOKEN}  # from `hourglass dev`
+    for entries in (stale, stale | {"Target": TOKEN}):
+        write_addresses(rehearsal.folder, LOCAL_CHAIN, entries)
+        with pytest.raises(ConfigError, match="Target is only deployed on local networks"):
+            await rehearsal.deploy()
+    write_addresses(rehearsal.folder, LOCAL_CHAIN, stale | {"Target": REAL})
+    with pytest.raises(ConfigError, match="need an owner"):
+        await rehearsal.deploy()
+    rehearsal.write(f"{POLICY}stand_ins: {{Target: [Mock]}}\nowners: {{{LOCAL_CHAIN}: '{OWNER}'}}\n")
+    addresses = await rehearsal.deploy()
+    state = await TrustPolicy(rehearsal.chain, addresses["Policy"]).state()
+    assert (addresses["Target"], state.owner, state.rules.delay_s) == (REAL, OWNER, 2 * 86_400)
+
+
+async def test_a_rehearsal_rejects_a_placeholder_address(rehearsal: Project) -> None:
+    rehearsal.write("{}")
+    with unrecorded_lookups():
+        eval(
+            "lookup('Feed')", {"__file__": str(rehearsal.folder / "workflow.py"), "lookup": contract_address}
+        )
+        with pytest.raises(ConfigError, match="no address of 'Feed'"):
+            await review_contracts(rehearsal.chain, ONE_PHASE, None, None)
+
+
+async def test_a_local_network_keeps_every_entry_that_the_user_wrote(project: Project) -> None:
+    project.write("stand_ins: {Live: [Mock], Absent: [Mock]}\ncontracts: {Own: [Mock]}\n", Mock=PLAIN)
+    written = {"Live": REAL, "Absent": OWNER, "Token": TOKEN}
+    write_addresses(project.folder, LOCAL_CHAIN, written)
+    first = await project.deploy()
+    assert first == written | {"Own": first["Own"]}
+    assert (await project.first_slot(REAL), await project.first_slot(OWNER)) == (0, 7)
+    assert await project.changed() == set()
+
+    project.write("stand_ins: {Live: [Mock], Absent: [Mock]}\n", Mock=OWNED)
+    assert await project.deploy() == first
+    assert await project.changed() == {"Absent"}
+
+
+async def test_a_mock_belongs_to_the_creator_and_is_replaced_once_it_changes(project: Project) -> None:
+    project.write("stand_ins: {Target: [Mock]}\n", Mock=OWNED)
+    first = await project.deploy()
+    assert await project.first_slot(first["Target"]) == int.from_bytes(project.deployment.admin.address)
+    assert (await project.deploy(), await project.changed(), project.notes) == (first, set(), [])
+    project.write("stand_ins: {Target: [Mock]}\n", Mock=PLAIN)
+    assert await project.first_slot((await project.deploy())["Target"]) == 7
+
+
+async def test_a_local_network_flags_exactly_the_contracts_that_depend_on_their_caller(
+    project: Project,
+) -> None:
+    codes = {f"C{number}": code for number, code in enumerate((DEPENDENT | INDEPENDENT).values())}
+    project.write(f"contracts: {json.dumps({name: [name] for name in codes})}", **codes)
+    addresses = await project.deploy()
+    flagged = [note.split()[4] for note in project.notes if "msg.sender" in note]
+    assert flagged == list(codes)[: len(DEPENDENT)]
+    assert await project.first_slot(addresses["C0"]) == int.from_bytes(FACTORY)
+
+
+async def test_another_network_rejects_such_a_contract_before_it_deploys_the_first(
+    rehearsal: Project,
+) -> None:
+    owners = f"owners: {{{LOCAL_CHAIN}: '{OWNER}'}}\n"
+    rehearsal.write(f"{POLICY}{owners}contracts: {{A: [Plain], B: [Owned]}}", Plain=PLAIN, Owned=OWNED)
+    before = await rehearsal.chain.head()
+    with pytest.raises(ConfigError, match=r"constructor of B .* msg.sender"):
+        await rehearsal.deploy()
+    assert (await rehearsal.chain.head(), read_addresses(rehearsal.folder, LOCAL_CHAIN)) == (before, {})
