@@ -23,6 +23,7 @@ from hourglass.testing.deployment import (
     local_operator_set_id,
 )
 from hourglass.testing.development_chain import follow_clock, keep_mining
+from hourglass.testing.forked_chain import Upstream
 from hourglass.testing.forked_nodes import preload
 from hourglass.testing.handler_access import HandlerAccess
 from hourglass.testing.nats_server import (
@@ -116,6 +117,8 @@ class NetworkPlan:
     """If True, executions pay the fees in `LOCAL_FEES`."""
     free_feeds: bool = True
     """If False, aggregators update the admin's feeds only if a gas deposit reimburses them."""
+    upstream: Upstream | None = None
+    """The chain that the source chain forks. `chain_id` must be `FORK_CHAIN` then."""
 
 
 @dataclass(slots=True)
@@ -144,6 +147,8 @@ class LocalNetwork:
     second: SecondChain | None = None
     read_chains: list[Anvil] = field(default_factory=list)
     """The chains that run only because a workflow declares them."""
+    upstream: Upstream | None = None
+    """The chain that the source chain forks."""
 
     @property
     def network_file(self) -> Path:
@@ -194,13 +199,14 @@ async def start_local(
         aggregators = [new_account() for _ in range(plan.aggregators)]
         bus_folder = NodeFolder.make(folder, "nats").local_path
         socket = folder / "chain.ipc" if plan.endpoint == "ipc" else None
+        start_chain = Anvil.start if plan.upstream is None else plan.upstream.start_fork
         nats, anvil, _ = await asyncio.gather(
             stack.enter_async_context(
                 await _bus_server(
                     plan, bus_folder, operator_secrets, [aggregator.address for aggregator in aggregators]
                 )
             ),
-            stack.enter_async_context(Anvil.start(port=plan.chain_port, chain_id=plan.chain_id, ipc=socket)),
+            stack.enter_async_context(start_chain(port=plan.chain_port, chain_id=plan.chain_id, ipc=socket)),
             asyncio.to_thread(preload),
         )
         if plan.secured:
@@ -231,6 +237,7 @@ async def start_local(
             agents=[],
             aggregators=[],
             chain_url=chain_url,
+            upstream=plan.upstream,
         )
         if plan.tasks:
             terms = {
@@ -252,7 +259,8 @@ async def start_local(
             stack.callback(asyncio.create_task(keep_mining(destination)).cancel)
         for chain_id in plan.declared_chains:
             if not 0 <= chain_id - plan.chain_id < plan.chains:
-                network.read_chains.append(await stack.enter_async_context(Anvil.start(chain_id=chain_id)))
+                start_other = Anvil.start if plan.upstream is None else plan.upstream.start_read_chain
+                network.read_chains.append(await stack.enter_async_context(start_other(chain_id=chain_id)))
         mining = asyncio.create_task(keep_mining(anvil))
         stack.callback(mining.cancel)
         stack.push_async_callback(_stop_nodes, network)

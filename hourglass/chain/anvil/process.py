@@ -69,7 +69,8 @@ async def _wait_until_listening(output: asyncio.StreamReader) -> tuple[str, tupl
                     accounts = tuple(Account(address_of(secret), secret) for secret in secrets)
                     return line.removeprefix(LISTENING_PREFIX).strip(), accounts
                 word = line.split()[-1] if line.split() else ""
-                if word.startswith("0x") and len(word) == KEY_HEX_LENGTH:
+                # Keys are numbered, as in "(0) 0x…". A fork also prints its block's hash.
+                if line.startswith("(") and word.startswith("0x") and len(word) == KEY_HEX_LENGTH:
                     secrets.append(bytes.fromhex(word[2:]))
     raise ConfigError(Reason.INVALID_CONFIG, f"anvil did not start: {''.join(lines[-ERROR_TAIL_LINES:])}")
 

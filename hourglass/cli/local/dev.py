@@ -19,10 +19,12 @@ from hourglass.cli.common.network import DEFAULT_NETWORK_FILE, load_network
 from hourglass.cli.common.screen import err, out, parse_markup, print_note
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.code_changes import ReloadWatcher
+from hourglass.cli.local.fork import FORK_URL, ForkOptions, choose_fork, open_fork
 from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.payload_use import reads_payload
 from hourglass.cli.local.preview import call_in_child
 from hourglass.cli.local.project import LocalProject
+from hourglass.project.contract_addresses import FORK_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.testing.forked_nodes import preload
@@ -167,6 +169,19 @@ def dev(
             "`hourglass fees show`.",
         ),
     ] = False,
+    fork_url: Annotated[
+        str | None,
+        typer.Option(
+            metavar="URL",
+            envvar=FORK_URL,
+            help="Fork the chain of this HTTP endpoint, with the chain ID 31339 and new accounts. The contracts that "
+            "addresses.json lists for that chain replace their `stand_ins`. Nothing is sent to the endpoint's chain. "
+            "If the URL has an API key, use the variable, because other users can read command lines.",
+        ),
+    ] = None,
+    fork_block: Annotated[
+        int | None, typer.Option(min=0, help="The number of the block to fork. Default: the latest block.")
+    ] = None,
 ) -> None:
     """Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.
 
@@ -182,6 +197,7 @@ def dev(
         *(("--streams-port", port) for port in streams_ports),
     ):
         _require_free_port(option, port)
+    fork = choose_fork(fork_url, fork_block)
     preload()
     # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
@@ -247,16 +263,22 @@ def dev(
         )
         return replace(resolved_plan, ecdsa_sets=tuple(ecdsa_sets or ()), collector=collector, reload=True)
 
-    asyncio.run(run_until_signal(_run_dev_network(plan, served, project), SHUTDOWN_GRACE_S))
+    asyncio.run(run_until_signal(_run_dev_network(plan, served, project, fork), SHUTDOWN_GRACE_S))
 
 
 async def _run_dev_network(
-    plan: "Callable[[str], Awaitable[NetworkPlan]]", served: tuple[str, ...], project: LocalProject | None
+    plan: "Callable[[str], Awaitable[NetworkPlan]]",
+    served: tuple[str, ...],
+    project: LocalProject | None,
+    fork: ForkOptions | None,
 ) -> None:
     from hourglass.testing.local_network import start_local
 
-    async with serve_example_prices() as feed_url:
+    folder = None if project is None else project.folder
+    async with serve_example_prices() as feed_url, open_fork(fork, folder, _warn) as upstream:
         resolved_plan = await plan(feed_url)
+        if upstream is not None:
+            resolved_plan = replace(resolved_plan, upstream=upstream, chain_id=FORK_CHAIN)
         print_note("Starting a local network …")
         async with start_local(
             resolved_plan,
@@ -367,6 +389,8 @@ def _print_network_summary(
     running = "[bold green]The local network is running.[/bold green]"
     out.print(parse_markup(f"{running} Press Ctrl-C to stop it and remove its files.\n"))
     out.print(f"  chain            {network.anvil.rpc_url} (id {network.anvil.chain_id})")
+    if network.upstream is not None:
+        out.print(f"  fork of          chain {network.upstream.chain_id} at block {network.upstream.block}")
     out.print(f"  bus              {network.nats.url}")
     out.print(f"  state machine    {network.deployment.state_machine}")
     out.print(f"  operator table   {network.deployment.operator_table}")

@@ -137,11 +137,18 @@ class LocalProject:
         return {address: name for name, address in (known | self.feeds).items()}
 
     async def run_story_hook(self, hook_name: str, network: "LocalNetwork") -> None:
-        """Run a function of `story.py`, if the script defines it. Raises ConfigError if the function fails."""
+        """Run a function of `story.py`, if the script defines it. Raises ConfigError if the function fails.
+
+        A fork runs `prepare_fork` and `play_fork` instead, because `prepare` and `play` are written for mocks.
+        """
         from hourglass.testing.story import LocalChain
 
         path = self.folder / STORY_FILE
-        if not path.is_file() or (hook := getattr(load_file(path), hook_name, None)) is None:
+        story = load_file(path) if path.is_file() else None
+        name = hook_name if network.upstream is None else f"{hook_name}_fork"
+        if (hook := getattr(story, name, None)) is None:
+            if hasattr(story, hook_name):
+                self.say(f"`{hook_name}` in {STORY_FILE} is written for mocks. A fork runs only `{name}`.")
             return
         try:
             await hook(replace(LocalChain.from_anvil(network.anvil, self.say), feeds=self.feeds))

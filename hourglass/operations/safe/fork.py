@@ -5,14 +5,13 @@ reads through a relay in this process, so that the configured headers, fallback 
 and no API key appears on a command line.
 """
 
-import secrets
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.anvil.process import AnvilProcess, anvil_command
-from hourglass.chain.endpoints.provider_errors import BLOCK_MISSING
+from hourglass.chain.anvil.relay import fork_arguments, is_state_missing, serve_reads
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import MAX_SIMULATION_GAS
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices, read_storage_prices
@@ -22,13 +21,8 @@ from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
-READ_METHODS = ("eth_get", "eth_chainId", "eth_blockNumber", "eth_gasPrice", "eth_feeHistory", "eth_call")
-"""Prefixes of the methods that the relay forwards."""
-METHOD_NOT_FOUND, SERVER_ERROR = -32601, -32000
 RPC_TIMEOUT_S = 60.0
 """The timeout of a request to anvil, which may have to fetch much state from the real chain first."""
-STATE_MISSING = (*BLOCK_MISSING, "historical state", "is pruned")
-"""Parts of the errors with which endpoints reject a read of a block whose state they have discarded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,16 +65,10 @@ class Fork:
         block = int(await real.request("eth_blockNumber"), 16)
         header = await _control(real, "eth_getBlockByNumber", hex(block), False)
         gas_cap = min(usable.gas_cap, int(header["gasLimit"], 16)) if header else usable.gas_cap
-        async with _relay(real) as url, AsyncExitStack() as stack:
-            options = "--fork-url", url, "--fork-block-number", str(block), "--no-storage-caching"
-            options_of_calls = (
-                "--auto-impersonate",
-                "--disable-block-gas-limit",
-                "--no-rate-limit",
-                "--no-mining",
-            )
+        async with serve_reads(real) as url, AsyncExitStack() as stack:
+            options = "--auto-impersonate", "--disable-block-gas-limit", "--no-mining"
             # Without --accounts, anvil would give ether to its well-known accounts.
-            arguments = *options, *options_of_calls, "--accounts", "0"
+            arguments = *fork_arguments(url, block), *options, "--accounts", "0"
             anvil = await AnvilProcess.start(command, *arguments, "--port", "0")
             stack.push_async_callback(anvil.stop)
             opened = await stack.enter_async_context(open_rpc(f"http://{anvil.address}", RPC_TIMEOUT_S))
@@ -179,7 +167,7 @@ class _AnvilConnection:
         try:
             return await self.anvil.request(method, *parameters)
         except RpcRefusedError as error:
-            if error.data or not any(text in str(error).lower() for text in STATE_MISSING):
+            if not is_state_missing(error):
                 raise
             raise ChainError(
                 Reason.ENDPOINT_REFUSED,
@@ -201,31 +189,3 @@ async def _control(rpc: RpcConnection, method: str, *parameters: Any) -> Any:
         return await rpc.request(method, *parameters)
     except RpcRefusedError as error:
         raise ChainError(Reason.TRANSACTION_FAILED, f"{method}: {error}") from error
-
-
-@asynccontextmanager
-async def _relay(real: RpcConnection) -> AsyncIterator[str]:
-    """Serve the reads of `real` on the loopback interface, and yield the URL."""
-    from aiohttp import web
-
-    async def answer(request: web.Request) -> web.Response:
-        body = await request.json()
-        reply: dict[str, Any] = {"error": {"code": METHOD_NOT_FOUND, "message": "method not found"}}
-        try:
-            if body["method"].startswith(READ_METHODS):
-                reply = {"result": await real.request(body["method"], *(body.get("params") or ()))}
-        except RpcRefusedError as error:
-            reply = {"error": {"code": error.code or SERVER_ERROR, "message": str(error)}}
-        except ChainError as error:
-            reply = {"error": {"code": SERVER_ERROR, "message": error.detail}}
-        return web.json_response({"jsonrpc": "2.0", "id": body["id"], **reply})
-
-    application, path = web.Application(), f"/{secrets.token_hex(16)}"
-    application.router.add_post(path, answer)
-    runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
-    await runner.setup()
-    try:
-        await web.TCPSite(runner, "127.0.0.1", 0).start()
-        yield f"http://127.0.0.1:{runner.addresses[0][1]}{path}"
-    finally:
-        await runner.cleanup()
