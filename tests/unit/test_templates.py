@@ -6,6 +6,7 @@ import sys
 import tomllib
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from earlier_templates import write_earlier_project
@@ -13,7 +14,6 @@ from guides import blocks, uncomment_funding
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.fees.measured_gas import SPONSORED_START
-from hourglass.chain.local_networks import LOCAL_AVS
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
 from hourglass.cli.workflow.funding_forecast import review_funding
 from hourglass.common.keccak import keccak
@@ -72,9 +72,9 @@ def creation_codes(folder: Path) -> dict[str, bytes]:
     network = {
         name: placeholder_address(name) for name in (*names, *project.policies, *project.all_contracts)
     }
-    local = {"source_chain_id": LOCAL_CHAIN, "avs": LOCAL_AVS}
-    named = with_project_references(project, network | local, LOCAL_CHAIN)
-    codes = {name: policy_code(resolved.policy(name), named) for name in project.policies}
+    with patch("hourglass.chain.local_networks.LOCAL_AVS", network["avs"]):
+        named = with_project_references(project, network | {"source_chain_id": LOCAL_CHAIN}, LOCAL_CHAIN)
+        codes = {name: policy_code(resolved.policy(name), named) for name in project.policies}
     for name, spec in project.all_contracts.items():
         contract, arguments = resolved.contract(name, spec)
         artifact = folder / "out" / f"{contract}.sol" / f"{contract}.json"
