@@ -5,29 +5,42 @@ yet, the read waits. If the endpoint has pruned the block's state, the read fail
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
 
+from agent.read_limits import (
+    MAX_BLOCKS,
+    MAX_BYTES,
+    MAX_LOOK_BACK_S,
+    ReadBudget,
+    require_recent_state,
+    unknown_transaction_error,
+)
 from agent.read_point import ReadPoint
 from hourglass.chain.block_time import first_block_since, require_block
+from hourglass.chain.call_batches import CallOutcome
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
+from hourglass.chain.handler_reads import to_seen_event
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.workflow.abi_signatures import describe_revert
 from hourglass.workflow.block_header import BlockHeader
-from hourglass.workflow.chain_reads import ChainReadError, ContractError, SeenEvent
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
+from hourglass.workflow.chain_reads import (
+    MIN_BATCH_CALLS,
+    CallResult,
+    ChainReadError,
+    ContractError,
+    SeenEvent,
+    Transaction,
+)
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, TxHash
+from hourglass.workflow.log_filters import Emitters, TopicFilter
 
-MAX_READS = 100
-MAX_BYTES = 1_048_576
-"""Maximum total number of bytes that one handler call may read, including revert data."""
-MAX_BLOCKS, MAX_LOOK_BACK_S = 500_000, 7 * 86_400
-"""How far back an event query may reach, in blocks and in seconds. A query is allowed if it meets either limit. Seconds
-are measured by block timestamps, so all operators get the same result.
-"""
 MAX_CONCURRENT_READS = 8
 """Maximum concurrent reads per handler call. Further reads are queued, because RPC endpoints apply rate limits."""
 RETRY_INTERVAL_S = 0.5
@@ -39,52 +52,16 @@ STATE_RETENTION_BLOCKS = 100
 """Number of recent blocks whose state an endpoint is expected to have. Most nodes keep 128. If a read of an older block
 is rejected, the agent assumes that the endpoint has pruned the state.
 """
+CALL_FAILURES = frozenset({Reason.ENDPOINT_REFUSED, Reason.ENDPOINTS_DISAGREE})
+"""The failures that one call can cause, as by using up its gas. Any other failure ends the calls that came with it."""
 
 T = TypeVar("T")
-
-
-def to_seen_event(log: ChainLog) -> SeenEvent:
-    """Convert a chain log to the event type that handlers receive."""
-    return SeenEvent(log.emitter, log.topics, log.data, log.block, log.log_index, log.tx_hash)
 
 
 def to_block_header(block: Block) -> BlockHeader:
     """Convert a header to the type that handlers receive."""
     amounts = block.base_fee_wei, block.gas_used, block.gas_limit
     return BlockHeader(block.number, block.hash, block.parent_hash, block.timestamp, *amounts)
-
-
-@dataclass(slots=True)
-class ReadBudget:
-    """Counts the chain reads of one handler call. Each method raises ChainReadError once a limit is exceeded."""
-
-    reads: int = 0
-    bytes_read: int = 0
-
-    def count_read(self) -> None:
-        """Count one read."""
-        self.reads += 1
-        if self.reads > MAX_READS:
-            raise ChainReadError(
-                Reason.TOO_MANY_READS, f"The handler exceeded the limit of {MAX_READS} chain reads per call."
-            )
-
-    def count_bytes(self, size: int) -> None:
-        """Count calldata, return data or revert data."""
-        self.bytes_read += size
-        self.require_within_byte_limit()
-
-    def count_logs(self, logs: Iterable[ChainLog | SeenEvent]) -> None:
-        """Count the data and topics of logs."""
-        self.count_bytes(sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs))
-
-    def require_within_byte_limit(self) -> None:
-        """Check the bytes that were counted so far."""
-        if self.bytes_read > MAX_BYTES:
-            raise ChainReadError(
-                Reason.TOO_MANY_READS,
-                f"The handler exceeded the limit of {MAX_BYTES} bytes of chain reads per call.",
-            )
 
 
 @dataclass(slots=True)
@@ -96,6 +73,7 @@ class ChainReads:
     budget: ReadBudget = field(default_factory=ReadBudget)
     _header: Block | None = None
     _semaphore: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_CONCURRENT_READS))
+    _earlier: dict[BlockNumber, "_EarlierReads"] = field(default_factory=dict)
 
     async def pinned_block(self) -> Block:
         """Wait for the pinned block, with the retries of any read, and return its header. This counts as no read."""
@@ -105,16 +83,60 @@ class ChainReads:
 
         return await self._read_with_retries(unchanged)
 
-    async def header(self) -> BlockHeader:
-        """Return the header of the pinned block, whose hash selects the state of every read."""
+    async def at(self, block: BlockNumber) -> "ChainReads":
+        """Return the reads of a recent ancestor of the pinned block. The first use of a block counts as a read."""
+        if block not in self._earlier:
+            self.budget.count_read()
+            self._earlier[block] = _EarlierReads(
+                self.point, self.until, self.budget, _semaphore=self._semaphore, latest=self, number=block
+            )
+        return self._earlier[block]
+
+    async def header(self, number: BlockNumber | None = None) -> BlockHeader:
+        """Return the header of the pinned block, whose hash selects the state of every read, or of an ancestor."""
+        if number is not None:
+            return to_block_header(await self._read(partial(self._fetch_ancestor, number)))
         self.point.on_read()
         return to_block_header(await self.pinned_block())
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
         # Count the calldata first, so that a handler cannot send the endpoint more than the limit.
-        self.budget.count_bytes(len(data))
-        result = await self._read(partial(self.point.chain.call_at_block, to, data))
+        self.budget.count_calls([(to, data)])
+        return await self._call_alone(to, data)
+
+    async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
+        """Make the calls in batches. A call whose result a batch cannot establish is made alone."""
+        self.budget.count_calls(calls)
+        outcomes: list[CallOutcome | None] = []
+        while len(rest := calls[len(outcomes) :]) >= MIN_BATCH_CALLS:
+            found = await self._read_uncounted(partial(self.point.chain.call_batch, rest))
+            self.budget.count_bytes(sum(len(outcome.data) for outcome in found if outcome is not None))
+            outcomes += found
+        results: dict[int, CallResult] = {
+            position: ContractError(describe_revert(outcome.data), data=outcome.data)
+            if outcome.has_reverted
+            else outcome.data
+            for position, outcome in enumerate(outcomes)
+            if outcome is not None
+        }
+        alone = [position for position in reversed(range(len(calls))) if position not in results]
+
+        async def call_remaining() -> None:
+            while alone:
+                position = alone.pop()
+                try:
+                    results[position] = await self._call_alone(*calls[position])
+                except (ContractError, ChainReadError) as error:
+                    if isinstance(error, ChainReadError) and error.reason not in CALL_FAILURES:
+                        raise
+                    results[position] = error
+
+        await gather_or_cancel(call_remaining() for _ in alone[:MAX_CONCURRENT_READS])
+        return [results[position] for position in range(len(calls))]
+
+    async def _call_alone(self, to: Address, data: bytes) -> bytes:
+        result = await self._read_uncounted(partial(self.point.chain.call_at_block, to, data))
         self.budget.count_bytes(len(result))
         return result
 
@@ -122,11 +144,42 @@ class ChainReads:
         """Return the account's balance in wei at the pinned block."""
         return await self._read(partial(self.point.chain.balance_at, account))
 
+    async def nonce(self, account: Address) -> int:
+        """Return the account's nonce at the pinned block."""
+        return await self._read(partial(self.point.chain.nonce_at, account))
+
+    async def code(self, account: Address) -> bytes:
+        """Return the account's runtime code at the pinned block."""
+        code = await self._read(partial(self.point.chain.code_at, account))
+        self.budget.count_bytes(len(code))
+        return code
+
+    async def storage(self, account: Address, slot: int) -> bytes:
+        """Return a storage slot at the pinned block. Some endpoints omit its leading zeros."""
+        return (await self._read(partial(self.point.chain.word_at, account, slot))).rjust(WORD_BYTES, b"\0")
+
+    async def transaction(self, tx_hash: bytes) -> Transaction:
+        """Return a transaction of the pinned block or of an ancestor."""
+        found = await self._read(partial(self._fetch_transaction, TxHash(tx_hash)))
+        self.budget.count_transaction(found)
+        return found
+
+    async def _fetch_transaction(self, tx_hash: TxHash, last: Block) -> Transaction:
+        found = await self.point.chain.mined_transaction(tx_hash)
+        if found is None or found.block > last.number:
+            await self._require_canonical(last)
+            raise unknown_transaction_error(tx_hash, last.number)
+        if (await self._fetch_ancestor(found.block, last)).hash != found.block_hash:
+            raise _block_replaced_error(found.block)
+        return found
+
     async def logs(
-        self, emitter: Address, topics: Sequence[bytes | None], blocks: int
+        self, emitters: Emitters, topics: TopicFilter, blocks: int, last: BlockNumber | None = None
     ) -> tuple[SeenEvent, ...]:
-        """Return the contract's matching events from the last `blocks` blocks, up to the pinned block."""
-        found = await self._read(partial(self._fetch_logs, emitter, tuple(topics), blocks))
+        """Return the matching events of the `blocks` blocks that end with `last`, or with the pinned block."""
+        if last is not None:
+            self.budget.count_fixed_range(blocks)
+        found = await self._read(partial(self._fetch_logs, emitters, tuple(topics), blocks, last))
         return tuple(map(to_seen_event, found))
 
     async def count_recent_blocks(self, seconds: int) -> int:
@@ -139,10 +192,11 @@ class ChainReads:
         return last.number - first + 1
 
     async def _fetch_logs(
-        self, emitter: Address, topics: tuple[bytes | None, ...], blocks: int, last: Block
+        self, emitters: Emitters, topics: TopicFilter, blocks: int, fixed_end: BlockNumber | None, last: Block
     ) -> list[ChainLog]:
-        first = BlockNumber(max(0, last.number - blocks + 1))
-        if blocks > MAX_BLOCKS:
+        end = last.number if fixed_end is None else min(fixed_end, last.number)
+        first = BlockNumber(max(0, end - blocks + 1))
+        if fixed_end is None and blocks > MAX_BLOCKS:
             age_s = last.timestamp - (await require_block(self.point.chain, first)).timestamp
             if blocks > last.number + 1 or age_s > MAX_LOOK_BACK_S:
                 limits = f"{MAX_BLOCKS} blocks or {MAX_LOOK_BACK_S} s, whichever is more"
@@ -150,9 +204,9 @@ class ChainReads:
                     Reason.TOO_MANY_READS,
                     f"The handler requested events from {blocks} blocks; the limit is {limits}.",
                 )
-        read = partial(self.point.chain.logs_matching, emitter, topics)
+        read = partial(self.point.chain.logs_matching, emitters, topics)
         found: list[ChainLog] = []
-        async for _, logs in read_in_ranges(read, first, last.number, size=sparse_search_range_size()):
+        async for _, logs in read_in_ranges(read, first, end, size=sparse_search_range_size()):
             self.budget.count_logs(logs)
             found += logs
         # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.
@@ -162,8 +216,11 @@ class ChainReads:
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
     async def _read(self, read: Callable[[Block], Awaitable[T]]) -> T:
-        self.point.on_read()
         self.budget.count_read()
+        return await self._read_uncounted(read)
+
+    async def _read_uncounted(self, read: Callable[[Block], Awaitable[T]]) -> T:
+        self.point.on_read()
         async with self._semaphore:
             return await self._read_with_retries(read)
 
@@ -219,6 +276,18 @@ class ChainReads:
         self._header = self._header or found
         return self._header
 
+    async def _fetch_ancestor(self, number: BlockNumber, last: Block) -> Block:
+        """Return the header with this number on the fork of `last`. Raises ChainReadError after a reorg."""
+        if number > last.number:
+            raise ChainReadError(Reason.HANDLER_FAILED, f"Block {number} is later than block {last.number}.")
+        if number == last.number:
+            return last
+        found = await require_block(self.point.chain, number)
+        # Headers are fetched by number, so confirm afterwards that `last` is still canonical.
+        if found.hash != last.parent_hash and await require_block(self.point.chain, last.number) != last:
+            raise _block_replaced_error(last.number)
+        return found
+
     async def _require_canonical(self, block: Block) -> None:
         """Raise ChainReadError if a reorg has replaced the block."""
         found = await self.point.chain.block(block.number)
@@ -237,6 +306,26 @@ class ChainReads:
         if age > STATE_RETENTION_BLOCKS:
             detail = f"The handler reads at block {self._header.number}, {age} blocks ago. {failed.detail}"
             raise ChainReadError(Reason.STATE_UNAVAILABLE, detail) from failed
+
+
+@dataclass(slots=True, kw_only=True)
+class _EarlierReads(ChainReads):
+    """The reads at an ancestor of the block that `latest` reads."""
+
+    latest: ChainReads
+    number: BlockNumber
+
+    async def at(self, block: BlockNumber) -> ChainReads:
+        """Return the reads of another ancestor. The limit on its age counts from the handler's own block."""
+        return await self.latest.at(block)
+
+    async def _fetch_pinned_block(self) -> Block:
+        if self._header is None:
+            last = await self.latest._fetch_pinned_block()
+            found = await self._fetch_ancestor(self.number, last)
+            require_recent_state(last.number - found.number, last.timestamp - found.timestamp)
+            return self._pin(found)
+        return self._header
 
 
 def _block_replaced_error(number: BlockNumber) -> ChainReadError:

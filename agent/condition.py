@@ -8,7 +8,6 @@ start of the phase whose result is delivered. The condition is then evaluated by
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from agent.chain_reads import to_seen_event
 from agent.checks import ChainSnapshot, Identity, Rejection
 from agent.event_search import EventSearch, FoundEvents, SearchCache
 from agent.handlers import Handlers, Invocation
@@ -24,6 +23,7 @@ from agent.signing_times import dated_parts, earliest_condition_time
 from agent.view_conditions import ViewCalls
 from hourglass.certificate.digests import approval_digest
 from hourglass.chain.approvals import explain_prefixed_approval, verified_approvals
+from hourglass.chain.handler_reads import to_seen_event
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason

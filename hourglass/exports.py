@@ -10,7 +10,7 @@ from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.block_header import BlockHeader
 from hourglass.workflow.calls import Call, Contract
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError, SeenEvent
+from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError, SeenEvent, Transaction
 from hourglass.workflow.context import Context, EarlyStop, NoResultError, TaskContext
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.feed_updates import moved_by
@@ -98,6 +98,7 @@ __all__ = [
     "SeenEvent",
     "Series",
     "TaskContext",
+    "Transaction",
     "Uint8",
     "Uint16",
     "Uint32",

@@ -46,6 +46,7 @@ from hourglass.project.tracebacks import (
     library_folders,
 )
 from hourglass.reasons import Reason
+from hourglass.runtime.remote_reads import is_block_choice, serve_chain_read
 from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.host_paths import make_relative
 from hourglass.secrets.known import KNOWN, KnownSecrets
@@ -55,10 +56,8 @@ from hourglass.workflow.chain_reads import (
     ChainSource,
     OpenChain,
     SeenEvent,
-    is_block_choice,
     only_declared,
     pack_event,
-    serve_chain_read,
 )
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS

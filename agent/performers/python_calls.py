@@ -13,11 +13,12 @@ from agent.performers.python_messages import Call, Message
 from agent.sandbox.metering import metered
 from agent.sandbox.quota import Quota
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.workflow.chain_reads import is_block_choice
+from hourglass.runtime.remote_reads import is_block_choice
 
 Service = Callable[[Any], Awaitable[Message]]
 """A function that answers one call from a handler to the agent. The argument is untrusted msgpack data. An answer that
-contains a `reason` code reports a failure. The handler may then fail with that same code.
+contains a `reason` code reports a failure. The handler may then fail with that same code. An answer to several
+requests lists the codes in `reasons`.
 """
 MAX_CONCURRENT_CALLS = 64
 """Maximum number of concurrent calls to one service. Further calls wait. The limit applies to each unsandboxed process,
@@ -115,8 +116,9 @@ class CallServer:
             if _has_large_body(answer) and unread.locked():
                 detail = f"{MAX_UNREAD_BODIES} large responses are waiting for the handlers to read them."
                 answer = _failure(Reason.HTTP_FAILED, detail)
-            if (reason := reason_by_code(answer.get("reason", ""))) is not None:
-                calls.reasons |= {reason}
+            for code in answer.get("reasons") or [answer.get("reason", "")]:
+                if (reason := reason_by_code(code)) is not None:
+                    calls.reasons |= {reason}
             # Keep the slot meanwhile, so that answers cannot pile up for a process that does not read them.
             async with unread if _has_large_body(answer) else nullcontext():
                 await self.wait_until_writable()

@@ -45,13 +45,13 @@ from hourglass.project.shadowed_modules import ShadowGuard
 from hourglass.project.tracebacks import first_leaf, format_frames, format_traceback, own_frames
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Fault, Reason
+from hourglass.runtime.remote_reads import RemoteChainSource
 from hourglass.workflow.authored_phase import ConditionCache, Phase, call_when_function
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import (
     ChainReader,
     ChainReadError,
     ChainSource,
-    RemoteChainSource,
     only_declared,
     open_no_chain,
     unpack_event,

@@ -50,6 +50,7 @@ SECTIONS = (
             hourglass.ChainReader,
             hourglass.BlockHeader,
             hourglass.SeenEvent,
+            hourglass.Transaction,
             hourglass.Series,
             hourglass.Latest,
             hourglass.TaskContext,

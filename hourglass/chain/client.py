@@ -17,6 +17,7 @@ from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.opening import create_head_notifier, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection, isolated
 from hourglass.chain.event_reader import EventReader
+from hourglass.chain.handler_reads import HandlerReads
 from hourglass.chain.port import Block
 from hourglass.chain.state_reader import StateReader
 from hourglass.chain.transactions.estimates import GasEstimates
@@ -73,6 +74,10 @@ class EvmChain:
         )
         self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.read_storage_slot
         self.storage_root = calls.storage_root
+
+        reads = HandlerReads(calls)
+        self.call_batch, self.mined_transaction = reads.call_batch, reads.mined_transaction
+        self.code_at, self.nonce_at = reads.code_at, reads.nonce_at
 
         state = StateReader(calls, self.eigenlayer, self.aggregator_urls, self.configured_url)
         self.workflow, self.latest_workflow = state.workflow, state.latest_workflow

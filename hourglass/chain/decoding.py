@@ -138,6 +138,7 @@ def decode_chain_log(raw_log: Json) -> ChainLog:
         _from_hex(raw_log["data"]),
         TxHash(_from_hex(raw_log["transactionHash"])),
         int(raw_log["logIndex"], 16),
+        _from_hex(raw_log.get("blockHash") or "0x"),
     )
 
 

@@ -15,6 +15,7 @@ from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.workflow.events import MAX_REWIND_BLOCKS, LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash
+from hourglass.workflow.log_filters import Emitters, TopicFilter
 
 T = TypeVar("T")
 LogDecoder = Callable[[list[Any]], tuple[T, ...]]
@@ -174,14 +175,14 @@ class EventReader:
         return FollowedEvents(decoding.decode_events(self.calls.machine, own), by_contract)
 
     async def logs_matching(
-        self, emitter: Address | None, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+        self, emitter: Emitters | None, topics: TopicFilter, first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
-        """Return a contract's logs in a block range, in order. An emitter or a topic of None matches any."""
+        """Return the matching logs in a block range, in order. An emitter or a topic of None matches any."""
         query = {
-            **({} if emitter is None else {"address": str(emitter)}),
+            **({} if emitter is None else {"address": _format_choice(emitter, str)}),
             "fromBlock": hex(first),
             "toBlock": hex(last),
-            "topics": [None if topic is None else "0x" + topic.hex() for topic in topics],
+            "topics": [None if topic is None else _format_choice(topic, _to_hex) for topic in topics],
         }
         found = await self.calls.request_decoded(decoding.decode_chain_logs, "eth_getLogs", query)
         # Endpoints disagree on whether a trailing null matches a log without that topic. Follow geth, where it does
@@ -209,3 +210,11 @@ class EventReader:
         if self._ruled_out and any(log["blockNumber"] in self._ruled_out for log in logs):
             self._blooms_are_reliable = False
         return convert(logs)
+
+
+def _format_choice(wanted: bytes | tuple[bytes, ...], to_text: Callable[[bytes], str]) -> str | list[str]:
+    return list(map(to_text, wanted)) if isinstance(wanted, tuple) else to_text(wanted)
+
+
+def _to_hex(data: bytes) -> str:
+    return "0x" + data.hex()

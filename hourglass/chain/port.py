@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.view_batches import ViewCall
+from hourglass.workflow.chain_reads import Transaction
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -31,10 +32,12 @@ from hourglass.workflow.identifiers import (
     TxHash,
     WorkflowId,
 )
+from hourglass.workflow.log_filters import Emitters, TopicFilter
 from hourglass.workflow.phases import PhaseType
 
 if TYPE_CHECKING:
     from hourglass.certificate.certification import AnyTable
+    from hourglass.chain.call_batches import CallOutcome
     from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
     from hourglass.chain.endpoints.new_blocks import HeadNotifier
     from hourglass.chain.transactions.plan import TransactionPlan
@@ -102,6 +105,8 @@ class ChainLog:
     tx_hash: TxHash = field(default=NO_TRANSACTION, compare=False)
     log_index: int = field(default=0, compare=False)
     """The zero-based index of the log within its block."""
+    block_hash: bytes = field(default=b"", compare=False, repr=False)
+    """The hash of the log's block, or empty if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,13 +147,36 @@ class ChainState(Protocol):
         ...
 
     async def logs_matching(
-        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+        self, emitter: Emitters, topics: TopicFilter, first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
-        """Return a contract's logs in an inclusive block range."""
+        """Return the contracts' matching logs in an inclusive block range."""
+        ...
+
+    async def call_batch(self, calls: Sequence[ViewCall], block: Block) -> "list[CallOutcome | None]":
+        """Return the outcomes of at least one leading call, as `call_at_block` would give them.
+
+        None stands for a call that must be made with `call_at_block`.
+        """
+        ...
+
+    async def nonce_at(self, account: Address, block: Block) -> int:
+        """Return the account's nonce at exactly this block."""
+        ...
+
+    async def code_at(self, account: Address, block: Block) -> bytes:
+        """Return the account's runtime code at exactly this block."""
+        ...
+
+    async def word_at(self, account: Address, slot: int, block: Block) -> bytes:
+        """Return the value of a storage slot at exactly this block."""
+        ...
+
+    async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
+        """Return a transaction with its outcome, or None if the endpoint does not know it as mined."""
         ...
 
 
-class Chain(Protocol):
+class Chain(ChainState, Protocol):
     """Access to one state machine on one chain. Every method has a timeout and may raise ChainError."""
 
     @property
@@ -248,7 +276,7 @@ class Chain(Protocol):
         ...
 
     async def logs_matching(
-        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+        self, emitter: Emitters, topics: TopicFilter, first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
         """Return a contract's logs in an inclusive block range, in order. A topic of None matches any value."""
         ...

@@ -6,6 +6,7 @@ size, so an untrusted contract cannot affect the other results.
 
 from collections.abc import Sequence
 
+from hourglass.chain.evm_code import op
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 ViewCall = tuple[Address, bytes]
@@ -15,9 +16,6 @@ MAX_VIEWS, VIEW_GAS = 100, 100_000
 RESULT_BYTES = 1 + WORD_BYTES
 """A success flag and a word. The flag comes first, because creation code may not return a leading 0xEF (EIP-3541)."""
 
-GT, AND, RETURNDATASIZE, MSTORE, MSTORE8 = b"\x11", b"\x16", b"\x3d", b"\x52", b"\x53"
-RETURN, STATICCALL, PUSH0 = b"\xf3", b"\xfa", 0x5F
-
 
 def encode_views(calls: Sequence[ViewCall]) -> bytes:
     """Return creation code that makes up to `MAX_VIEWS` calls, and returns their results."""
@@ -25,12 +23,12 @@ def encode_views(calls: Sequence[ViewCall]) -> bytes:
     for index, (to, data) in enumerate(calls):
         for offset in range(0, len(data), WORD_BYTES):
             word = data[offset : offset + WORD_BYTES].ljust(WORD_BYTES, b"\0")
-            code += _push(scratch + offset, int.from_bytes(word)) + MSTORE
+            code += op("mstore", scratch + offset, int.from_bytes(word))
         flag = index * RESULT_BYTES
-        code += _push(VIEW_GAS, int.from_bytes(to), scratch, len(data), flag + 1, WORD_BYTES) + STATICCALL
+        call = op("staticcall", VIEW_GAS, int.from_bytes(to), scratch, len(data), flag + 1, WORD_BYTES)
         # The flag is set if the call succeeded and returned a whole word.
-        code += _push(WORD_BYTES - 1) + RETURNDATASIZE + GT + AND + _push(flag) + MSTORE8
-    return bytes(code + _push(0, scratch) + RETURN)
+        code += op("mstore8", flag, op("and", op("gt", op("returndatasize"), WORD_BYTES - 1), call))
+    return bytes(code + op("return", 0, scratch))
 
 
 def decode_views(count: int, data: bytes) -> list[bytes | None]:
@@ -40,9 +38,3 @@ def decode_views(count: int, data: bytes) -> list[bytes | None]:
     return [
         data[at + 1 : at + RESULT_BYTES] if data[at] else None for at in range(0, len(data), RESULT_BYTES)
     ]
-
-
-def _push(*operands: int) -> bytes:
-    """Push an instruction's operands, so that the first ends up on top of the stack."""
-    encoded = (value.to_bytes(max(1, (value.bit_length() + 7) // 8)) for value in reversed(operands))
-    return b"".join(bytes([PUSH0 + len(value)]) + value for value in encoded)

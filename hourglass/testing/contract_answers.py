@@ -8,17 +8,20 @@ chain={
     },
     target: {"checkUpkeep": (True, b"")},  # a contract object needs only the names
     ALICE: 10**18,  # ether balance in wei
+    VAULT: lambda block: {"balance": 5 if block < 100 else 0},  # state that depends on the block
 }
+
+A contract may also have the keys "balance", "nonce", "code", "storage" (words by slot) and "transactions". To place
+events in blocks, map each block number to its list.
 """
 
 import inspect
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
-from agent.chain_reads import ReadBudget
-from hourglass.common.keccak import keccak
 from hourglass.workflow.abi_json import read_declarations
 from hourglass.workflow.abi_signatures import (
     SELECTOR_BYTES,
@@ -27,21 +30,20 @@ from hourglass.workflow.abi_signatures import (
     Overloads,
     parse_event_signature,
     parse_function_signature,
-    topics_match,
 )
-from hourglass.workflow.block_header import BlockHeader
 from hourglass.workflow.calls import Contract
-from hourglass.workflow.chain_reads import ContractError, SeenEvent
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, to_address
+from hourglass.workflow.chain_reads import ContractError, Transaction
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, to_address
 
-ContractSpec = int | Mapping[Any, Any]
+ContractSpec = int | Mapping[Any, Any] | Callable[[int], int | Mapping[Any, Any]]
 """The description of one mocked address. For a contract, it maps signatures to return values or events. For a plain
-account, it is the balance in wei.
+account, it is the balance in wei. A function returns either for a block number.
 """
 MockContracts = Mapping[Any, ContractSpec]
 """The mocks of one chain. Each key is an address in any form, or a contract object."""
-BALANCE_KEY = "balance"
-"""The key that sets a mock contract's ether balance."""
+ACCOUNT_KEYS = ("balance", "nonce", "code", "storage", "transactions")
+"""The keys that set the attribute of `StubContract` with the same name, unless the contract has such a function."""
+MOCK_CODE = b"\xfe"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,11 +52,13 @@ class Log:
 
     topics: tuple[bytes, ...]
     data: bytes
+    block: BlockNumber | None = None
+    """The log's block, or None if the test names none."""
 
 
 @dataclass(slots=True)
 class StubContract:
-    """A mock contract whose return values do not depend on the block."""
+    """A mock contract or account."""
 
     address: Address
     balance: int = 0
@@ -63,6 +67,27 @@ class StubContract:
     value.
     """
     logs: list[Log] = field(default_factory=list)
+    nonce: int = 0
+    code: bytes | None = None
+    """The runtime code. By default, an account has a placeholder if it has mock functions or events."""
+    storage: Mapping[int, int | bytes] = field(default_factory=dict)
+    transactions: Sequence[Transaction] = ()
+    history: "Callable[[int], StubContract] | None" = None
+    """Returns the state for a block number, if the state depends on the block."""
+
+    def at(self, block: int) -> "StubContract":
+        """Return the contract's state at a block."""
+        return self if self.history is None else self.history(block)
+
+    @property
+    def runtime_code(self) -> bytes:
+        """The code that a handler reads."""
+        return MOCK_CODE * bool(self.functions or self.logs) if self.code is None else self.code
+
+    def word(self, slot: int) -> bytes:
+        """Return the 32 bytes in a storage slot."""
+        value = self.storage.get(slot, 0)
+        return value.to_bytes(WORD_BYTES) if isinstance(value, int) else bytes(value).rjust(WORD_BYTES, b"\0")
 
     def call(self, data: bytes) -> bytes:
         """Return the encoded return value, or empty bytes for an unknown selector. Raises ContractError if the mock
@@ -88,14 +113,19 @@ def build_mock_contracts(specs: MockContracts) -> dict[Address, StubContract]:
         if isinstance(spec, int):
             contract.balance = spec
             continue
+        if callable(spec):
+            contract.history = partial(_build_at_block, address, spec)
+            continue
         for signature, value in spec.items():
             if inspect.iscoroutinefunction(value):
                 raise ValueError(
                     f"the mock function for {signature!r} must be synchronous: write it as `def`, not `async "
                     "def`"
                 )
-            if signature == BALANCE_KEY and not (isinstance(address, Contract) and signature in dir(address)):
-                contract.balance = value
+            if signature in ACCOUNT_KEYS and not (
+                isinstance(address, Contract) and signature in dir(address)
+            ):
+                setattr(contract, signature, value)
             elif isinstance(member := _find_member(address, signature), Overloads):
                 for function in member.functions:
                     contract.functions[function.selector] = function, value
@@ -103,9 +133,15 @@ def build_mock_contracts(specs: MockContracts) -> dict[Address, StubContract]:
                         _check_return_value(function, value)
             else:
                 contract.logs += [
-                    Log(*member.encode_log(arguments)) for arguments in _require_event_list(signature, value)
+                    Log(*member.encode_log(arguments), block)
+                    for block, events in (value.items() if isinstance(value, Mapping) else [(None, value)])
+                    for arguments in _require_event_list(signature, events)
                 ]
     return contracts
+
+
+def _build_at_block(address: object, spec_at: Callable[[int], ContractSpec], block: int) -> StubContract:
+    return build_mock_contracts({address: spec_at(block)})[to_address(address)]
 
 
 def _find_member(address: object, key: Any) -> Overloads | EventSignature:
@@ -145,50 +181,3 @@ def _require_event_list(signature: str, value: Any) -> Iterable[Sequence[Any] | 
             "To mock a function, add the return types to the signature, as in totalSupply()(uint256)."
         )
     return value
-
-
-@dataclass(frozen=True, slots=True)
-class StubChain:
-    """An offline `ChainSource` with mock contracts and an agent's limits. All mock events are in the current block."""
-
-    contracts: Mapping[Address, StubContract]
-    block: BlockNumber
-    budget: ReadBudget = field(default_factory=ReadBudget)
-    time: int = 0
-
-    async def header(self) -> BlockHeader:
-        """Return a header whose hashes follow from the block's number."""
-        own, parent = (keccak(str(number).encode()) for number in (self.block, self.block - 1))
-        return BlockHeader(self.block, own, parent, ChainTime(self.time))
-
-    async def call(self, to: Address, data: bytes) -> bytes:
-        """The contract's return data; empty if there is no contract."""
-        self.budget.count_read()
-        self.budget.count_bytes(len(data))
-        result = self.contracts[to].call(data) if to in self.contracts else b""
-        self.budget.count_bytes(len(result))
-        return result
-
-    async def balance(self, account: Address) -> int:
-        """Return the account's mocked balance in wei, or 0 by default."""
-        self.budget.count_read()
-        return self.contracts[account].balance if account in self.contracts else 0
-
-    async def count_recent_blocks(self, _seconds: int) -> int:
-        """Return 1, because all mock events are in the current block."""
-        self.budget.count_read()
-        return 1
-
-    async def logs(
-        self, emitter: Address, topics: Sequence[bytes | None], _blocks: int
-    ) -> tuple[SeenEvent, ...]:
-        """Return the emitter's mock events that match the topics."""
-        self.budget.count_read()
-        logs = self.contracts[emitter].logs if emitter in self.contracts else []
-        found = tuple(
-            SeenEvent(emitter, log.topics, log.data, self.block, index, bytes(WORD_BYTES))
-            for index, log in enumerate(logs)
-            if topics_match(log.topics, topics)
-        )
-        self.budget.count_logs(found)
-        return found

@@ -14,8 +14,9 @@ from agent.performers.python import build_worker_request
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
+from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.chain_reads import ChainSource, SeenEvent, pack_event
+from hourglass.workflow.chain_reads import SeenEvent, pack_event
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import decode_filtered_condition, encode_filtered_condition
@@ -91,7 +92,9 @@ class DirectPerformer:
         return python_worker.reduce(self._find_workflow(reduction.definition_hash), request)
 
     def _request(self, work: PerformerCall, timeout_s: float) -> dict[str, Any]:
-        request = build_worker_request(work) | {"open_chain": work.open_chain}
+        request = build_worker_request(work)
+        if (others := _chain_source(work)) is not None:
+            request["open_chain"] = others.open_chain
         if self.egress is not None:
             request["http"] = partial(
                 self.egress.serve, deadline=asyncio.get_running_loop().time() + timeout_s
@@ -121,5 +124,8 @@ async def _run_with_timeout(timeout_s: float, code: Awaitable[T]) -> T:
         raise HandlerError(Reason.HANDLER_TIMED_OUT) from error
 
 
-def _chain_source(work: PerformerCall) -> ChainSource | None:
-    return None if work.chain is None else work.chain.source
+def _chain_source(work: PerformerCall) -> RemoteChainSource | None:
+    """Return a source that groups calls as a handler's own process does."""
+    if work.chain is None:
+        return None
+    return RemoteChainSource(partial(serve_chain_read, work.chain.source, open_chain=work.open_chain))

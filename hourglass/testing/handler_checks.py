@@ -3,12 +3,12 @@
 from dataclasses import replace
 from typing import Any
 
-from agent.chain_reads import ReadBudget
 from agent.handlers import encode_stream_tick, require_max_size, require_value_size
 from agent.performers.python_worker import encode_result
+from agent.read_limits import ReadBudget
 from hourglass.certificate.slots import ContractKind
-from hourglass.testing.contract_answers import StubChain
 from hourglass.testing.mock_chains import StubChains
+from hourglass.testing.stub_chain import StubChain
 from hourglass.workflow.authored_phase import Handler, Phase
 from hourglass.workflow.context import Context, EarlyStop
 from hourglass.workflow.definition import MAX_RESULT_BYTES, PhaseDefinition

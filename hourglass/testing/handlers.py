@@ -7,10 +7,11 @@ from typing import Any
 
 from hourglass.certificate.key_agreement import KeyAgreement, quorum_weights
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.testing.contract_answers import MockContracts, StubChain, build_mock_contracts
+from hourglass.testing.contract_answers import MockContracts, build_mock_contracts
 from hourglass.testing.handler_checks import check_reduced_size, run_checked
 from hourglass.testing.mock_chains import ChainSpecs, StubChains, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
+from hourglass.testing.stub_chain import StubChain
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.alarms import Found, is_alarm
 from hourglass.workflow.authored_phase import CheckedContext, Phase

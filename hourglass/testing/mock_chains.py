@@ -7,11 +7,13 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.contract_answers import MockContracts, StubChain, StubContract, build_mock_contracts
+from hourglass.testing.contract_answers import MockContracts, StubContract, build_mock_contracts
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.workflow.abi_signatures import topics_match
+from hourglass.testing.fakes.chain.mock_state import MockStateReads, mock_account
+from hourglass.testing.stub_chain import StubChain
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
+from hourglass.workflow.log_filters import Emitters, TopicFilter, alternatives, matches_topics
 
 ChainSpecs = Mapping[int, MockContracts]
 """The mock contracts of each chain, by chain ID."""
@@ -46,13 +48,18 @@ class StubChains:
 
 
 @dataclass(slots=True)
-class MockChain:
-    """A chain with one block per second, which stays ahead of a ledger. The mock events are in block 0."""
+class MockChain(MockStateReads):
+    """A chain with one block per second, which stays ahead of a ledger. An event that names no block is in block 0."""
 
     contracts: Mapping[Address, StubContract]
     ledger: Ledger
     genesis_time: ChainTime
     _created: float = field(default_factory=loop_time)
+
+    @property
+    def mock_contracts(self) -> Mapping[Address, StubContract]:
+        """The chain's mock contracts."""
+        return self.contracts
 
     async def head(self) -> Block:
         """Return the head block. It also advances with the event loop's clock, as ticks do."""
@@ -64,26 +71,27 @@ class MockChain:
         return self._header(number) if number <= (await self.head()).number else None
 
     async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Call a mock contract, which has no history."""
+        """Call a mock contract."""
         try:
-            return self.contracts[to].call(data) if to in self.contracts else b""
+            return mock_account(self.contracts, to, block.number).call(data)
         except ContractError as error:
             raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error), error.data) from error
 
     async def balance_at(self, account: Address, block: Block) -> int:
         """Return an account's mocked balance, or 0."""
-        return self.contracts[account].balance if account in self.contracts else 0
+        return mock_account(self.contracts, account, block.number).balance
 
     async def logs_matching(
-        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+        self, emitter: Emitters, topics: TopicFilter, first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
         """Return the emitter's matching mock events in a block range."""
-        logs = self.contracts[emitter].logs if emitter in self.contracts and first == 0 else []
-        return tuple(
-            ChainLog(first, emitter, log.topics, log.data, log_index=index)
-            for index, log in enumerate(logs)
-            if topics_match(log.topics, topics)
+        logs = (
+            ChainLog(BlockNumber(log.block or 0), address, log.topics, log.data, log_index=index)
+            for address in alternatives(emitter)
+            for index, log in enumerate(mock_account(self.contracts, address, last).logs)
+            if matches_topics(log.topics, topics)
         )
+        return tuple(sorted((log for log in logs if first <= log.block <= last), key=lambda log: log.block))
 
     def _header(self, number: int) -> Block:
         own, parent = ((number + offset).to_bytes(WORD_BYTES, "big") for offset in (1, 0))

@@ -783,7 +783,7 @@ async def memory_network(
         ledger.publish_table(operator_set, operator_table_rows(operator_set, members, keys))
     ledger.contracts = mock_contracts = build_mock_contracts(chain or {})
     for contract in mock_contracts.values():
-        for log in contract.logs:
+        for log in contract.at(ledger.head.number).logs:
             ledger.emit_log(contract.address, log.topics, log.data)
     endpoint, workflow_id, consumer_errors = MemoryChain(ledger), NO_WORKFLOW, list[Exception]()
     if not workflow.has_only_tasks:

@@ -1,21 +1,39 @@
 """Implements `ctx.chain`, through which handlers read chain state at one fixed block.
 
-The handler process has no RPC endpoint. It forwards reads to its agent through `RemoteChainSource`, and the agent
-serves them with `serve_chain_read`.
+The handler process has no RPC endpoint. Its `ChainSource` forwards reads to the agent (see `remote_reads`).
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import astuple, dataclass, field, replace
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any, Protocol, TypeVar
 
 from hourglass.errors import HandlerError
-from hourglass.reasons import Reason, reason_by_code
+from hourglass.reasons import Reason
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.block_header import BlockHeader
 from hourglass.workflow.calls import Call
 from hourglass.workflow.durations import whole_seconds
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, to_address
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    ZERO_ADDRESS,
+    Address,
+    BlockNumber,
+    ChainTime,
+    to_address,
+)
+from hourglass.workflow.log_filters import (
+    Emitters,
+    TopicFilter,
+    build_any_of_filter,
+    encode_choice,
+    is_choice,
+)
+
+FIRST_BLOCK = BlockNumber(0)
+MIN_BATCH_CALLS = 4
+"""The fewest concurrent calls that are batched. A batch takes two RPC requests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +94,37 @@ def unpack_event(sent: Sequence[Any]) -> SeenEvent:
     return SeenEvent(Address(emitter), tuple(topics), *others)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Transaction:
+    """A mined transaction, with the outcome from its receipt. The defaults are for mocks.
+
+    Attributes:
+        hash: The transaction's 32-byte hash.
+        sender: The account that signed the transaction.
+        to: The recipient, or None if the transaction created a contract.
+        value: The ether that was sent, in wei.
+        data: The calldata.
+        block: The number of the block that contains the transaction.
+        block_hash: That block's hash.
+        succeeded: False if the transaction reverted.
+        gas_used: The gas that the transaction used.
+        gas_price: The price that it paid per gas, in wei.
+        events: The logs that it emitted, in order.
+    """
+
+    hash: bytes
+    sender: Address = ZERO_ADDRESS
+    to: Address | None = None
+    value: int = 0
+    data: bytes = b""
+    block: BlockNumber = FIRST_BLOCK
+    block_hash: bytes = bytes(WORD_BYTES)
+    succeeded: bool = True
+    gas_used: int = 0
+    gas_price: int = 0
+    events: tuple[SeenEvent, ...] = ()
+
+
 T = TypeVar("T")
 
 
@@ -103,6 +152,10 @@ class ChainReadError(HandlerError):
     """
 
 
+CallResult = bytes | ContractError | ChainReadError
+"""A call's return data, or the error that the call alone would raise."""
+
+
 class ChainSource(Protocol):
     """A backend that reads chain state at one block. Its methods raise ContractError or ChainReadError."""
 
@@ -110,8 +163,32 @@ class ChainSource(Protocol):
         """Call a contract and return the raw return data, which is empty if there is no contract."""
         ...
 
-    async def header(self) -> BlockHeader:
-        """Return the header of the block that this source reads."""
+    async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
+        """Make several calls, each with the result of `call`. Raises an error that applies to all of them."""
+        ...
+
+    async def at(self, block: BlockNumber) -> "ChainSource":
+        """Return a source that reads a recent ancestor of this source's block."""
+        ...
+
+    async def header(self, number: BlockNumber | None = None) -> BlockHeader:
+        """Return the header of the block that this source reads, or of an ancestor."""
+        ...
+
+    async def nonce(self, account: Address) -> int:
+        """Return an account's nonce."""
+        ...
+
+    async def code(self, account: Address) -> bytes:
+        """Return an account's runtime code."""
+        ...
+
+    async def storage(self, account: Address, slot: int) -> bytes:
+        """Return the 32 bytes in a storage slot."""
+        ...
+
+    async def transaction(self, tx_hash: bytes) -> Transaction:
+        """Return a transaction of this source's block or of an ancestor."""
         ...
 
     async def balance(self, account: Address) -> int:
@@ -119,9 +196,9 @@ class ChainSource(Protocol):
         ...
 
     async def logs(
-        self, emitter: Address, topics: Sequence[bytes | None], blocks: int
+        self, emitters: Emitters, topics: TopicFilter, blocks: int, last: BlockNumber | None = None
     ) -> tuple[SeenEvent, ...]:
-        """Return the contract's logs from the last `blocks` blocks. A topic of None matches any value."""
+        """Return the matching logs of the `blocks` blocks that end with `last`, or with this source's block."""
         ...
 
     async def count_recent_blocks(self, seconds: int) -> int:
@@ -169,6 +246,7 @@ class ChainReader:
     open_chain: OpenChain = field(default=open_no_chain, repr=False, compare=False)
     """Provides the readers that `on` returns."""
     _chain_id: int | None = field(default=None, repr=False)
+    _is_earlier: bool = field(default=False, repr=False)
 
     async def on(self, chain_id: int) -> "ChainReader":
         """Return a reader for one of the workflow's `chains`. All chains share the handler's read limits.
@@ -185,6 +263,7 @@ class ChainReader:
         Raises:
             ChainReadError: The chain is not declared, the operator has no working endpoint for it, or it has halted.
             TypeError: `chain_id` is not an integer.
+            ValueError: This reader came from `ago`.
 
         Example:
             ```python
@@ -194,20 +273,78 @@ class ChainReader:
         """
         if type(chain_id) is not int:
             raise TypeError(f"expected a chain ID such as 8453, not {type(chain_id).__name__}")
+        if self._is_earlier:
+            raise ValueError(
+                f"an earlier block has no counterpart on chain {chain_id}: call `ago` on the reader from "
+                f"`ctx.chain.on({chain_id})`"
+            )
         named = replace(self, _chain_id=chain_id)
         opened = await named._record_failure(self.open_chain(chain_id))
         return replace(named, block=opened.block, time=opened.time, source=opened.source)
 
-    async def header(self) -> BlockHeader:
-        """Return the header of the block whose state this reader reads. This does not count as a read.
+    async def ago(
+        self, duration: str | timedelta | None = None, *, blocks: int | None = None
+    ) -> "ChainReader":
+        """Return a reader for an earlier block, at most 64 blocks or 12 minutes back. Pass exactly one argument.
+
+        Args:
+            duration: Selects the last block that is at least this much older than the reader's, such as "5m".
+            blocks: Selects the block that is this many blocks before the reader's.
+
+        Returns:
+            The reader. It shares the handler's read limits.
 
         Raises:
-            ChainReadError: The agent could not fetch the header.
+            ChainReadError: The agent could not perform the read, or the block is beyond the limit.
+            ValueError: The argument is invalid, or the chain has no such block.
+
+        Example:
+            ```python
+            before = await ctx.chain.ago(blocks=1)
+            outflow = await before.balance(vault) - await ctx.chain.balance(vault)
+            ```
         """
-        return await self._record_failure(self.source.header())
+        if (duration is None) == (blocks is None) or not isinstance(duration, str | timedelta | None):
+            raise ValueError('give either a duration, as in `ago("5m")`, or a number, as in `ago(blocks=5)`')
+        if duration is not None:
+            seconds = whole_seconds(duration)
+            blocks = seconds and await self._record_failure(self.source.count_recent_blocks(seconds - 1))
+        if type(blocks) is not int or blocks < 0:
+            raise ValueError(f"`blocks` must be a number of blocks, at least 0, not {blocks!r}")
+        if blocks > self.block:
+            raise ValueError(
+                f"the chain has no block {duration or f'{blocks} blocks'} before block {self.block}: in a test, pass "
+                "a higher `block` to `context_for`"
+            )
+        number = BlockNumber(self.block - blocks)
+        source = await self._record_failure(self.source.at(number))
+        header = await self._record_failure(source.header())
+        return replace(self, block=number, time=header.time, source=source, _is_earlier=True)
+
+    async def header(self, number: int | None = None) -> BlockHeader:
+        """Read a block's header.
+
+        Args:
+            number: The number of an earlier block. By default, the header is that of the block whose state this reader
+                reads, which does not count as a read.
+
+        Returns:
+            The header.
+
+        Raises:
+            ChainReadError: The agent could not perform the read.
+            ValueError: The block is later than the reader's.
+        """
+        if number is not None and (type(number) is not int or not 0 <= number <= self.block):
+            raise ValueError(
+                f"expected a block number from 0 to the reader's block {self.block}, not {number!r}"
+            )
+        return await self._record_failure(self.source.header(None if number is None else BlockNumber(number)))
 
     async def read(self, call: Call) -> Any:
         """Make a call with `eth_call`, and decode its result. Nothing is sent, and no state changes.
+
+        Concurrent calls, as in `asyncio.gather`, are batched. Each has the result that it would have alone.
 
         Args:
             call: The call. If it has a `chain_id`, it is read on that chain as by `on`, and otherwise on this
@@ -278,26 +415,95 @@ class ChainReader:
         """
         return await self._record_failure(self.source.balance(to_address(account)))
 
+    async def nonce(self, account: Address | bytes | str) -> int:
+        """Read an account's nonce.
+
+        Args:
+            account: The account's address.
+
+        Returns:
+            The nonce, which grows with each transaction that the account sends.
+
+        Raises:
+            ChainReadError: The agent could not perform the read.
+            ValueError: The address is invalid.
+        """
+        return await self._record_failure(self.source.nonce(to_address(account)))
+
+    async def code(self, account: Address | bytes | str) -> bytes:
+        """Read an account's runtime code.
+
+        Args:
+            account: The account's address.
+
+        Returns:
+            The code, which is empty if there is no contract.
+
+        Raises:
+            ChainReadError: The agent could not perform the read.
+            ValueError: The address is invalid.
+        """
+        return await self._record_failure(self.source.code(to_address(account)))
+
+    async def storage(self, contract: Address | bytes | str, slot: int | bytes | str) -> bytes:
+        """Read a storage slot.
+
+        Args:
+            contract: The contract's address.
+            slot: The slot's number, or its 32 bytes, which may be in hexadecimal.
+
+        Returns:
+            The slot's 32 bytes.
+
+        Raises:
+            ChainReadError: The agent could not perform the read.
+            ValueError: The address or the slot is invalid.
+        """
+        if type(slot) is not int or not 0 <= slot < 2 ** (8 * WORD_BYTES):
+            slot = int.from_bytes(_to_word(slot, "a storage slot"))
+        return await self._record_failure(self.source.storage(to_address(contract), slot))
+
+    async def transaction(self, tx_hash: bytes | str) -> Transaction:
+        """Read a transaction that was mined in the reader's block or earlier.
+
+        Args:
+            tx_hash: The transaction's hash, such as an event's `transaction_hash`.
+
+        Returns:
+            The transaction and its outcome.
+
+        Raises:
+            ChainReadError: The agent could not perform the read, or found no such transaction. An endpoint cannot
+                prove that a transaction does not exist, so that is never a result.
+            ValueError: The hash is invalid.
+        """
+        return await self._record_failure(self.source.transaction(_to_word(tx_hash, "a transaction hash")))
+
     async def events(
         self,
-        contract: Address | bytes | str,
+        contract: Address | bytes | str | Collection[Address | bytes | str],
         event: str,
         *filters: Any,
         since: int | None = None,
         within: int | str | timedelta | None = None,
+        from_block: int | None = None,
+        to_block: int | None = None,
     ) -> tuple[SeenEvent, ...]:
-        """Read a contract's recent events, up to and including the reader's block.
+        """Read a contract's events, up to and including the reader's block.
 
-        Pass exactly one of `since` and `within`.
+        Pass exactly one of `since`, `within` and `from_block`.
 
         Args:
-            contract: The contract's address.
+            contract: The contract's address, or a list of up to 100 addresses.
             event: The event signature. Mark parameters `indexed` unless the indexed ones come first, as in
                 "Paid(uint256,address indexed)".
-            *filters: Values that the indexed parameters must have, in order. None matches any value.
+            *filters: Values that the indexed parameters must have, in order. None matches any value, and a list
+                matches any of its values.
             since: The number of recent blocks to search. This is a count, not a block number.
             within: The period to search, such as 3600 or "1h". It is measured in block timestamps, so it is independent
                 of the chain's block time and of operators' clocks.
+            from_block: The number of the first block to search.
+            to_block: With `from_block`, the last block to search. The search never passes the reader's block.
 
         Returns:
             The matching events, oldest first.
@@ -312,11 +518,24 @@ class ChainReader:
             volume = sum(transfer.args()[2] for transfer in transfers)
             ```
         """
-        emitter, signature = to_address(contract), abi_signatures.parse_event_signature(event)
-        if (since is None) == (within is None):
+        emitters = encode_choice(contract, to_address) if is_choice(contract) else to_address(contract)
+        topics = build_any_of_filter(abi_signatures.parse_event_signature(event).build_topic_filter, filters)
+        if [since, within, from_block].count(None) != 2 or (from_block is None and to_block is not None):
             raise ValueError(
-                "give either `within` (a duration) or `since` (a number of blocks), but not both"
+                "give either `within` (a duration), `since` (a number of blocks) or `from_block` (a block number), "
+                "but only one of them; `to_block` needs `from_block`"
             )
+        blocks, last = (
+            (await self._count_blocks(since, within), None)
+            if from_block is None
+            else self._fixed_range(from_block, to_block)
+        )
+        if blocks < 1 or () in (emitters, *topics):
+            return ()
+        logs = await self._record_failure(self.source.logs(emitters, topics, blocks, last))
+        return tuple(replace(log, signature=event) for log in logs)
+
+    async def _count_blocks(self, since: int | None, within: int | str | timedelta | None) -> int:
         if within is not None:
             seconds = whole_seconds(within)
             if seconds < 1:
@@ -324,124 +543,33 @@ class ChainReader:
             since = await self._record_failure(self.source.count_recent_blocks(seconds))
         if type(since) is not int or since < 1:
             raise ValueError(f"`since` must be a number of blocks, at least 1, not {since!r}")
-        logs = await self._record_failure(
-            self.source.logs(emitter, signature.build_topic_filter(filters), since)
-        )
-        return tuple(replace(log, signature=event) for log in logs)
+        return since
+
+    def _fixed_range(self, first: int, last: int | None) -> tuple[int, BlockNumber]:
+        """Return the number of blocks to search, which may be below 1, and the last one."""
+        if type(first) is not int or first < 0:
+            raise ValueError(f"`from_block` must be a block number, not {first!r}")
+        if last is not None and (type(last) is not int or last < first):
+            raise ValueError(f"`to_block` must be a block number of at least {first}, not {last!r}")
+        end = self.block if last is None else min(self.block, BlockNumber(last))
+        return end - first + 1, end
 
     async def _record_failure(self, read: Awaitable[T]) -> T:
         try:
             return await read
         except ChainReadError as error:
-            if self._chain_id is not None:
+            # Batched calls share one error.
+            if self._chain_id is not None and not error.detail.startswith(f"Chain {self._chain_id}."):
                 error.detail = f"Chain {self._chain_id}. {error.detail}".rstrip()
             self.failures.append(error)
             raise
 
 
-MAX_TOPICS = 4
-"""The most topics that an EVM log can have."""
-ChainReadTransport = Callable[[list[Any]], Awaitable[dict[str, Any]]]
-
-
-@dataclass(frozen=True, slots=True)
-class RemoteChainSource:
-    """A `ChainSource` that forwards reads to another process."""
-
-    send_request: ChainReadTransport
-    prefix: tuple[Any, ...] = ()
-    """The items that address a request to another chain."""
-
-    async def open_chain(self, chain_id: int) -> ChainReader:
-        """Request the block of another chain from the agent, and return a reader for that block."""
-        other = RemoteChainSource(self.send_request, ("on", chain_id))
-        block, time = await other._request()
-        return ChainReader(block, time, other)
-
-    async def call(self, to: Address, data: bytes) -> bytes:
-        """Forward a contract call to the agent."""
-        return bytes(await self._request("call", bytes(to), data))
-
-    async def header(self) -> BlockHeader:
-        """Request the block's header from the agent."""
-        number, own, parent, time, *amounts = await self._request("header")
-        return BlockHeader(number, own, parent, time, *map(int, amounts))
-
-    async def balance(self, account: Address) -> int:
-        """Forward a balance query to the agent."""
-        return int.from_bytes(await self._request("balance", bytes(account)), "big")
-
-    async def logs(
-        self, emitter: Address, topics: Sequence[bytes | None], blocks: int
-    ) -> tuple[SeenEvent, ...]:
-        """Forward a log query to the agent."""
-        return tuple(map(unpack_event, await self._request("logs", bytes(emitter), list(topics), blocks)))
-
-    async def count_recent_blocks(self, seconds: int) -> int:
-        """Request the number of blocks in the last `seconds` seconds from the agent."""
-        return int(await self._request("blocks_within", seconds))
-
-    async def _request(self, *request: Any) -> Any:
-        match await self.send_request([*self.prefix, *request]):
-            case {"value": value}:
-                return value
-            case {"refused": str(detail), "data": bytes(data)}:
-                raise ContractError(detail, data=data)
-            case {"reason": str(code), "detail": str(detail)}:
-                raise ChainReadError(reason_by_code(code) or Reason.HANDLER_FAILED, detail)
-            case other:
-                raise TypeError(f"{other!r} is not a valid response to a chain read")
-
-
-async def serve_chain_read(
-    source: ChainSource,
-    request: Sequence[Any],
-    detail_of: Callable[[ChainReadError], str] = lambda error: error.detail,
-    open_chain: OpenChain = open_no_chain,
-) -> dict[str, Any]:
-    """Serve one chain read request from a handler process, encoding the value or the error as the response."""
-    try:
-        match request:
-            case ["on", int(chain_id)]:
-                reader = await open_chain(chain_id)
-                return {"value": [reader.block, reader.time]}
-            case ["on", int(chain_id), *read]:
-                source, request = (await open_chain(chain_id)).source, read
-        return {"value": await _perform_read(source, request)}
-    except ContractError as error:
-        return {"refused": str(error), "data": error.data}
-    except ChainReadError as error:
-        return {"reason": error.reason.code, "detail": detail_of(error)}
-
-
-def is_block_choice(request: object) -> bool:
-    """Return True if the request asks which block of another chain to read."""
-    return isinstance(request, list) and request[:-1] == ["on"]
-
-
-def _are_topics(topics: list[Any]) -> bool:
-    return len(topics) <= MAX_TOPICS and all(
-        topic is None or (isinstance(topic, bytes) and len(topic) == WORD_BYTES) for topic in topics
-    )
-
-
-async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
-    match request:
-        case ["call", bytes(to), bytes(data)]:
-            return await source.call(Address(to), data)
-        case ["header"]:
-            fields = astuple(await source.header())
-            return [*fields[:4], *map(str, fields[4:])]
-        case ["balance", bytes(account)]:
-            # msgpack has no 256-bit integers.
-            return (await source.balance(Address(account))).to_bytes(WORD_BYTES, "big")
-        case ["logs", bytes(emitter), list(topics), int(blocks)] if blocks > 0 and _are_topics(topics):
-            return list(map(pack_event, await source.logs(Address(emitter), topics, blocks)))
-        case ["blocks_within", int(seconds)] if seconds > 0:
-            return await source.count_recent_blocks(seconds)
-        case _:
-            # The request is not quoted, because formatting an untrusted value can take seconds.
-            raise ChainReadError(
-                Reason.HANDLER_FAILED,
-                "The message is not a chain read request that the agent supports.",
-            )
+def _to_word(value: object, expected: str) -> bytes:
+    word = value
+    if isinstance(value, str) and value.startswith("0x"):
+        with suppress(ValueError):
+            word = bytes.fromhex(value[2:])
+    if not isinstance(word, bytes) or len(word) != WORD_BYTES:
+        raise ValueError(f"expected {expected} of {WORD_BYTES} bytes, not {value!r}")
+    return bytes(word)

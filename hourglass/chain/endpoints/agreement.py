@@ -89,6 +89,11 @@ def comparable_receipt(receipt: Any) -> dict[str, Any]:
     }
 
 
+def comparable_transaction(transaction: Any) -> dict[str, Any]:
+    """Return the fields of a transaction that handlers read. Its receipt provides the others."""
+    return _lowercase_fields(transaction | {"to": transaction.get("to") or ""}, ("to", "value", "input"))
+
+
 def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
     """Among the receipts that agree with `receipt`, return the one with the (lower) median rollup fee."""
     ballot, _ = canonicalize_response(receipt, comparable_receipt)

@@ -53,13 +53,16 @@ class ArchiveFallback:
         try:
             return await self.rpc.request(method, *parameters)
         except RpcRefusedError as refusal:
-            is_by_hash = (
-                len(parameters) > 1 and isinstance(parameters[-1], dict) and "blockHash" in parameters[-1]
-            )
+            # A state override may follow the block.
+            hashes = [
+                given["blockHash"]
+                for given in parameters[1:]
+                if isinstance(given, dict) and "blockHash" in given
+            ]
             # Providers word missing state in many ways, so only failures of the call itself are excluded.
-            if _has_run(refusal) or not is_by_hash or self._health.is_other_chain:
+            if _has_run(refusal) or not hashes or self._health.is_other_chain:
                 raise
-            if is_missing_block_error(str(refusal)) and not await self._is_old(parameters[-1]["blockHash"]):
+            if is_missing_block_error(str(refusal)) and not await self._is_old(hashes[0]):
                 raise  # The caller retries, and the endpoint will have caught up.
             try:
                 return await self._request_archive(method, *parameters)

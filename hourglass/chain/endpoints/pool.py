@@ -28,6 +28,7 @@ from hourglass.chain.endpoints.agreement import (
     comparable_logs,
     comparable_receipt,
     comparable_simulation,
+    comparable_transaction,
     tally_votes,
     with_median_fees,
 )
@@ -156,6 +157,14 @@ class EndpointPool:
                 if block == "pending":
                     return await self._request_with_failover(method, parameters)
                 return await self._quorum_read_state(method, parameters)
+            case ("eth_call", (_, dict(), dict())) | ("eth_getTransactionCount", (_, dict())) if (
+                self.quorum > 1
+            ):
+                # A handler's batch, whose last parameter is a state override, or its read of a nonce.
+                return await self._quorum_read_state(method, parameters)
+            case "eth_getTransactionByHash", _ if self.quorum > 1 and self.is_isolated:
+                # A node also looks up its own pending transactions, which only some endpoints may have.
+                return await self._quorum_read_or_none((method, *parameters), comparable_transaction)
             case "eth_simulateV1", (simulation, "latest") if self.quorum > 1:
                 return await self._quorum_read_at_head(
                     partial(_pin_simulation_to_block, simulation), comparable_simulation
@@ -385,7 +394,7 @@ class EndpointPool:
         votes = await self._collect_min_responses(
             self.quorum, partial(self._fetch_vote, (method, *parameters))
         )
-        return self._resolve_votes(votes, f"{method} at block {parameters[-1]}")
+        return self._resolve_votes(votes, f"{method} at block {parameters[STATE_READS.get(method, 2) - 1]}")
 
     async def _quorum_logs(self, query: Any, last: str) -> Any:
         async def fetch(endpoint: Endpoint) -> Vote[Endpoint]:

@@ -12,7 +12,8 @@ from pacing import skip_time
 from shared_chain import SharedChain
 from waiting import TIMEOUT_S
 
-from agent.chain_reads import MAX_READS, ChainReads
+from agent.chain_reads import ChainReads
+from agent.read_limits import MAX_READS
 from agent.read_point import ReadBlock, ReadPoint
 from agent.view_conditions import NEVER, ViewCalls
 from hourglass import any_of, at_block, call_returns_true

@@ -12,7 +12,8 @@ from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.testing.contract_answers import StubChain, build_mock_contracts
+from hourglass.testing.contract_answers import build_mock_contracts
+from hourglass.testing.stub_chain import StubChain
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType

@@ -10,9 +10,10 @@ import pytest
 from agent.chain_reads import ChainReads
 from agent.read_point import ReadBlock, ReadPoint
 from hourglass.chain.loop_time import loop_time
+from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
 from hourglass.testing.paced_chain import PacedChain
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError, RemoteChainSource, serve_chain_read
+from hourglass.workflow.chain_reads import ChainReader, ChainReadError
 
 HEAD = 50_000_004
 

@@ -15,7 +15,7 @@ from release_samples import release, source
 from waiting import on_virtual_time
 
 from agent.call_chains import CallChains
-from agent.chain_reads import MAX_READS, ChainReads
+from agent.chain_reads import ChainReads
 from agent.duty import UNPUBLISHED_REASONS
 from agent.host.chain_budget import open_budgeted_rpc
 from agent.other_chains import MAX_HEAD_AGE_S, OtherChain
@@ -23,6 +23,7 @@ from agent.other_endpoints import connect_other_chains, other_chain
 from agent.performers.python import PythonPerformer
 from agent.performers.python_calls import MAX_CONCURRENT_CALLS, CallServer
 from agent.performers.python_messages import Call
+from agent.read_limits import MAX_READS
 from agent.read_point import ReadBlock, ReadPoint
 from agent.releases import policy
 from agent.sandbox.confinement import Confinement
@@ -38,7 +39,8 @@ from hourglass.reasons import Reason
 from hourglass.releases.build import build_bundle
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.manifest import Manifest, WorkflowEntry
-from hourglass.workflow.chain_reads import ChainReadError, RemoteChainSource, only_declared, serve_chain_read
+from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
+from hourglass.workflow.chain_reads import ChainReadError, only_declared
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 from messages.releases import ReleaseState, ReleaseStatus
 

@@ -15,8 +15,8 @@ from agent.performers.python_messages import Call, Message
 from agent.sandbox.metering import PIPE_READ_COST_S, metered, open_metered_pipe
 from agent.sandbox.quota import Quota
 from hourglass.runtime.cpu_budget import CpuBudget, Steps
+from hourglass.runtime.remote_reads import serve_chain_read
 from hourglass.secrets.known import KnownSecrets, Secret
-from hourglass.workflow.chain_reads import serve_chain_read
 
 
 async def test_invalid_chain_read_is_not_quoted() -> None:

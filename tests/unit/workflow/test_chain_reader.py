@@ -7,9 +7,9 @@ import pytest
 
 from hourglass import Call, ChainReader, ChainReadError, Context, ContractError, Workflow
 from hourglass.reasons import Reason
+from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.abi_signatures import parse_function_signature
-from hourglass.workflow.chain_reads import RemoteChainSource, serve_chain_read
 from hourglass.workflow.identifiers import Address
 
 POOL, BASE = Address(b"\x70" * 20), 8453

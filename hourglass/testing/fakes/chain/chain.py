@@ -6,9 +6,10 @@ connection. Third-party contracts have only the events that a test adds to the l
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any
 
 from hourglass.certificate.certification import AnyTable
@@ -23,18 +24,20 @@ from hourglass.chain.view_batches import ViewCall
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.testing.contract_answers import StubContract
 from hourglass.testing.fakes.chain.at_cost.calls import read_vault
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.calls import is_valid_erc1271_signature
+from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.fee_rules import installed_vault
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
+from hourglass.testing.fakes.chain.mock_state import MockStateReads
 from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart, ContractState
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.abi_signatures import topics_match
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES, RegisteredWorkflow
 from hourglass.workflow.events import LoggedEvent
@@ -55,6 +58,7 @@ from hourglass.workflow.identifiers import (
     TxHash,
     WorkflowId,
 )
+from hourglass.workflow.log_filters import Emitters, TopicFilter, alternatives, matches_topics
 
 PRIORITY_FEE_WEI = 10**9
 START_BLOCK = BlockNumber(0)
@@ -70,7 +74,7 @@ async def _noop_request_hook(_method: str) -> None:
 
 
 @dataclass(slots=True)
-class MemoryChain:
+class MemoryChain(MockStateReads):
     """A fake RPC endpoint for a `Ledger`. `lag` is the number of latest blocks that the endpoint does not see yet."""
 
     ledger: Ledger
@@ -91,6 +95,11 @@ class MemoryChain:
     def machine(self) -> Contract:
         """The state machine's ABI."""
         return load_contract("WorkflowStateMachine")
+
+    @property
+    def mock_contracts(self) -> Mapping[Address, MemoryContract]:
+        """The ledger's mock contracts."""
+        return self.ledger.contracts
 
     @property
     def head_notifier(self) -> None:
@@ -256,14 +265,20 @@ class MemoryChain:
         return self
 
     async def logs_matching(
-        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+        self, emitter: Emitters, topics: TopicFilter, first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
         """Return matching logs from the state machine, from `Deliveries`, and from events that a test added."""
         await self.before("logs_matching")
         logs = (
-            log for block in self._visible_blocks(first, last) for log in self._block_logs(block, emitter)
+            log
+            for address in alternatives(emitter)
+            for block in self._visible_blocks(first, last)
+            for log in self._block_logs(block, address)
+            if matches_topics(log.topics, topics)
         )
-        return tuple(log for log in logs if topics_match(log.topics, topics))
+        return tuple(
+            sorted(logs, key=attrgetter("block", "log_index")) if isinstance(emitter, tuple) else logs
+        )
 
     async def transaction_logs(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """Return a transaction's logs in order. Logs that a test injected have a transaction hash but no receipt."""
@@ -317,7 +332,7 @@ class MemoryChain:
         return await self.call_at_block(to, data, self._visible_head.header)
 
     async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Call a contract at the given block. Mock contracts have no history, so they ignore the block."""
+        """Call a contract at the given block."""
         await self.before("call_at")
         mined = self._require_block(block)
         if to == REPORTS and self.ledger.remote_consumers:
@@ -328,7 +343,7 @@ class MemoryChain:
             return self.machine.encode_result("feeVault", installed_vault(mined.state))
         if to in mined.state.models:
             return mined.state.models[to].view(data, block.timestamp)
-        contract = self.ledger.contracts.get(to)
+        contract = self._mock_contract(to, block)
         try:
             return b"" if contract is None else contract.call(data)
         except ContractError as error:
@@ -358,7 +373,7 @@ class MemoryChain:
         """Return a mock contract's configured balance, or the ledger's default balance for other accounts."""
         await self.before("balance_at")
         self._require_block(block)
-        contract = self.ledger.contracts.get(account)
+        contract = self._mock_contract(account, block)
         return self.ledger.balance_wei if contract is None else contract.balance
 
     async def aggregators(self) -> tuple[Address, ...]:
@@ -478,6 +493,10 @@ class MemoryChain:
                 Reason.ENDPOINT_REFUSED, f"The endpoint has no block with hash 0x{block.hash.hex()}."
             )
         return found
+
+    def _mock_contract(self, address: Address, block: Block) -> MemoryContract | None:
+        contract = self.ledger.contracts.get(address)
+        return contract.at(block.number) if isinstance(contract, StubContract) else contract
 
     def _block_logs(self, block: MinedBlock, emitter: Address) -> list[ChainLog]:
         if emitter == self.state_machine:

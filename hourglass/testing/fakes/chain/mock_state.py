@@ -1,0 +1,69 @@
+"""Serves the accounts and transactions of mock contracts, for every in-memory chain."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from hourglass.chain.call_batches import CallOutcome
+from hourglass.chain.port import Block
+from hourglass.chain.view_batches import ViewCall
+from hourglass.testing.contract_answers import StubContract
+from hourglass.workflow.chain_reads import Transaction
+from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
+
+
+def mock_account(contracts: Mapping[Address, object], account: Address, block: int) -> StubContract:
+    """Return an account's state at a block. The state is empty unless a test has described it."""
+    found = contracts.get(account)
+    return found.at(block) if isinstance(found, StubContract) else StubContract(account)
+
+
+def find_mock_transaction(
+    contracts: Mapping[Address, object], tx_hash: bytes, block: int
+) -> Transaction | None:
+    """Return the transaction with this hash from any account's "transactions", or None."""
+    listed = (
+        found for account in contracts for found in mock_account(contracts, account, block).transactions
+    )
+    return next((found for found in listed if found.hash == tx_hash), None)
+
+
+class MockStateReads(ABC):
+    """The methods of `ChainState` that only handlers use."""
+
+    __slots__ = ()
+
+    @property
+    @abstractmethod
+    def mock_contracts(self) -> Mapping[Address, object]:
+        """The chain's mock contracts."""
+
+    @abstractmethod
+    async def head(self) -> Block:
+        """Return the head block."""
+
+    @abstractmethod
+    async def block(self, number: BlockNumber) -> Block | None:
+        """Return a header, or None beyond the head."""
+
+    async def call_batch(self, calls: Sequence[ViewCall], block: Block) -> list[CallOutcome | None]:
+        """Leave every call to `call_at_block`, as an endpoint without state overrides does."""
+        return [None] * len(calls)
+
+    async def nonce_at(self, account: Address, block: Block) -> int:
+        """Return an account's mocked nonce."""
+        return mock_account(self.mock_contracts, account, block.number).nonce
+
+    async def code_at(self, account: Address, block: Block) -> bytes:
+        """Return an account's mocked code."""
+        return mock_account(self.mock_contracts, account, block.number).runtime_code
+
+    async def word_at(self, account: Address, slot: int, block: Block) -> bytes:
+        """Return a mocked storage slot."""
+        return mock_account(self.mock_contracts, account, block.number).word(slot)
+
+    async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
+        """Return a mock transaction once its block exists."""
+        found = find_mock_transaction(self.mock_contracts, tx_hash, (await self.head()).number)
+        header = None if found is None else await self.block(found.block)
+        return None if found is None or header is None else replace(found, block_hash=header.hash)

@@ -1,0 +1,120 @@
+"""The chain of a handler that a test calls directly."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from agent.read_limits import ReadBudget, require_recent_state, unknown_transaction_error
+from hourglass.common.keccak import keccak
+from hourglass.testing.contract_answers import StubContract
+from hourglass.testing.fakes.chain.mock_state import find_mock_transaction, mock_account
+from hourglass.workflow.block_header import BlockHeader
+from hourglass.workflow.chain_reads import CallResult, ContractError, SeenEvent, Transaction
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
+from hourglass.workflow.log_filters import Emitters, TopicFilter, alternatives, matches_topics
+
+BLOCK_S = 12
+
+
+@dataclass(frozen=True, slots=True)
+class StubChain:
+    """An offline `ChainSource` with mock contracts, Ethereum's block time and an agent's limits.
+
+    A mock event that names no block is in the handler's own block.
+    """
+
+    contracts: Mapping[Address, StubContract]
+    block: BlockNumber
+    budget: ReadBudget = field(default_factory=ReadBudget)
+    time: int = 0
+    blocks_ago: int = 0
+    """The distance of `block` from the handler's own block."""
+
+    async def at(self, block: BlockNumber) -> "StubChain":
+        """Return the source of an earlier block."""
+        self.budget.count_read()
+        blocks_ago = self.blocks_ago + self.block - block
+        require_recent_state(blocks_ago, blocks_ago * BLOCK_S)
+        return replace(self, block=block, time=self._header(block).time, blocks_ago=blocks_ago)
+
+    async def header(self, number: BlockNumber | None = None) -> BlockHeader:
+        """Return a header whose hashes follow from the block's number."""
+        if number is not None:
+            self.budget.count_read()
+        return self._header(self.block if number is None else number)
+
+    async def call(self, to: Address, data: bytes) -> bytes:
+        """Return the contract's return data, which is empty if there is no contract."""
+        self.budget.count_calls([(to, data)])
+        result = mock_account(self.contracts, to, self.block).call(data)
+        self.budget.count_bytes(len(result))
+        return result
+
+    async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
+        """Make the calls one after another."""
+        results: list[CallResult] = []
+        for call in calls:
+            try:
+                results.append(await self.call(*call))
+            except ContractError as error:
+                results.append(error)
+        return results
+
+    async def balance(self, account: Address) -> int:
+        """Return the account's mocked balance in wei, or 0 by default."""
+        return self._read_account(account).balance
+
+    async def nonce(self, account: Address) -> int:
+        """Return the account's mocked nonce, or 0 by default."""
+        return self._read_account(account).nonce
+
+    async def code(self, account: Address) -> bytes:
+        """Return the account's mocked code."""
+        code = self._read_account(account).runtime_code
+        self.budget.count_bytes(len(code))
+        return code
+
+    async def storage(self, account: Address, slot: int) -> bytes:
+        """Return a mocked storage slot, or zeros by default."""
+        return self._read_account(account).word(slot)
+
+    async def transaction(self, tx_hash: bytes) -> Transaction:
+        """Return a mock transaction. Raises ChainReadError as an agent does."""
+        self.budget.count_read()
+        found = find_mock_transaction(self.contracts, tx_hash, self.block)
+        if found is None or found.block > self.block:
+            raise unknown_transaction_error(tx_hash, self.block)
+        self.budget.count_transaction(found)
+        return replace(found, block_hash=self._header(found.block).hash)
+
+    async def count_recent_blocks(self, seconds: int) -> int:
+        """Count the blocks of the last `seconds` seconds."""
+        self.budget.count_read()
+        return 1 + seconds // BLOCK_S
+
+    async def logs(
+        self, emitters: Emitters, topics: TopicFilter, blocks: int, last: BlockNumber | None = None
+    ) -> tuple[SeenEvent, ...]:
+        """Return the mock events that match, oldest first."""
+        self.budget.count_read()
+        if last is not None:
+            self.budget.count_fixed_range(blocks)
+        end, own = self.block if last is None else last, BlockNumber(self.block + self.blocks_ago)
+        found = [
+            SeenEvent(emitter, log.topics, log.data, block, index, bytes(WORD_BYTES))
+            for emitter in alternatives(emitters)
+            for index, log in enumerate(mock_account(self.contracts, emitter, own).logs)
+            if end - blocks < (block := own if log.block is None else log.block) <= end
+            and matches_topics(log.topics, topics)
+        ]
+        self.budget.count_logs(found)
+        return tuple(sorted(found, key=lambda event: event.block))
+
+    def _read_account(self, account: Address) -> StubContract:
+        self.budget.count_read()
+        return mock_account(self.contracts, account, self.block)
+
+    def _header(self, number: BlockNumber) -> BlockHeader:
+        own, parent = (keccak(str(block).encode()) for block in (number, number - 1))
+        return BlockHeader(
+            number, own, parent, ChainTime(max(0, self.time - (self.block - number) * BLOCK_S))
+        )
