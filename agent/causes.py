@@ -10,18 +10,19 @@ from typing import NamedTuple
 
 from agent.checks import Rejection
 from agent.starting_event_checks import StartingEventChecks
-from agent.verification.pipeline import ExecutionOrigin
+from agent.verification.pipeline import ExecutionOrigin, VerifiedEvent
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import Chain, ExecutionView
-from hourglass.chain.starting_event import find_starting_event
+from hourglass.chain.starting_event import locate_starting_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
 from hourglass.workflow.starting_event import (
+    EventPosition,
     StartingEvent,
     decode_event_payload,
     encode_full_event_payload,
@@ -47,8 +48,7 @@ class _VerifiedCause:
     """The block at which the cause was verified. None if the verification holds at every later block, because the
     execution ID is derived from the cause.
     """
-    payload: bytes | None = None
-    """The payload with the full event data, if the on-chain payload contains only the hash of that data."""
+    event: VerifiedEvent | None = None
     starter: _Starter | None = None
     """Set if only the creator's trust in the initiator can change. The execution ID is derived from both accounts."""
 
@@ -77,7 +77,7 @@ class CauseChecks:
     def __post_init__(self) -> None:
         self._events = StartingEventChecks(self.chain)
 
-    async def check(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
+    async def check(self, origin: ExecutionOrigin) -> VerifiedEvent | Rejection | None:
         """Verify the event and the account that started the execution. Raises ChainError.
 
         This method implements `PipelineIO.check_cause`.
@@ -97,7 +97,7 @@ class CauseChecks:
             if isinstance(cause, Rejection):
                 return cause
             self._verified.put_most_recent(key, cause)
-        return cause.payload
+        return cause.event
 
     async def _verify_cause(self, origin: ExecutionOrigin) -> _VerifiedCause | Rejection:
         if (
@@ -110,9 +110,10 @@ class CauseChecks:
         creator = workflow.creator
         started_by_creator = execution.initiator == creator
         claimed_event = decode_event_payload(execution.payload)
-        event = None if claimed_event is None else await self._find_event(claimed_event, origin)
-        if isinstance(event, Rejection):
-            return event
+        found = None if claimed_event is None else await self._find_event(claimed_event, origin)
+        if isinstance(found, Rejection):
+            return found
+        event = None if found is None else found[0]
         if event is not None and (not started_by_creator or upstream_trust_of(event.topics) is not None):
             upstream = await self.authorization.find_unauthorized_upstream(creator, event)
             if upstream is not None and upstream.policy_objection:
@@ -121,7 +122,7 @@ class CauseChecks:
                 return self._unauthorized_rejection(str(upstream))
         # An event-triggered execution cannot be replaced once any phase has a result, so check all of its phases.
         has_stream = event is not None and any(phase.is_stream for phase in workflow.definition.phases)
-        if claimed_event is None or event is None:
+        if claimed_event is None or found is None:
             if started_by_creator or not origin.is_stream:
                 return _VerifiedCause(None)
             return await self._verify_starter(_Starter(creator, execution.initiator), origin)
@@ -129,9 +130,8 @@ class CauseChecks:
             creator, execution
         ):
             return self._unauthorized_rejection(f"The stream was started by {execution.initiator}.")
-        return _VerifiedCause(
-            origin.head, encode_full_event_payload(event) if claimed_event.is_by_hash else None
-        )
+        payload = encode_full_event_payload(found[0]) if claimed_event.is_by_hash else None
+        return _VerifiedCause(origin.head, VerifiedEvent(payload, found[1]))
 
     async def _verify_starter(self, starter: _Starter, origin: ExecutionOrigin) -> _VerifiedCause | Rejection:
         """Verify the account that started a stream without an event. Its streams share one check per block."""
@@ -159,20 +159,22 @@ class CauseChecks:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         return execution, workflow
 
-    async def _find_event(self, event: StartingEvent, origin: ExecutionOrigin) -> StartingEvent | Rejection:
+    async def _find_event(
+        self, event: StartingEvent, origin: ExecutionOrigin
+    ) -> tuple[StartingEvent, EventPosition] | Rejection:
         """Return the full event if it exists on-chain, has enough confirmations and is valid for its schedule."""
-        found = await find_starting_event(self.chain, event)
+        found = await locate_starting_event(self.chain, event)
         if found is None:
             where = f"log {event.index} of transaction 0x{event.transaction_hash.hex()}"
             emitter_text = "" if event.is_by_hash else f" of {event.emitter}"
             return Rejection(
                 Reason.EVENT_UNSEEN, f"The execution refers to {where}{emitter_text}, which was not found."
             )
-        (full_event, block), (head, _time) = found, origin.head
+        block, (head, _time) = found[1].block, origin.head
         if head < block + self.confirmations:
             detail = f"The event is in block {block} and needs {self.confirmations} confirmations; the head is {head}."
             return Rejection(Reason.EVENT_UNSEEN, detail)
-        return await self._events.check(origin.execution_id, event, block, head) or full_event
+        return await self._events.check(origin.execution_id, event, block, head) or found
 
     def _unauthorized_rejection(self, detail: str) -> Rejection:
         lacks_accounts_contract = self.authorization.accounts is None

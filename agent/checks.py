@@ -52,6 +52,7 @@ from hourglass.workflow.speculation import (
     can_run_speculatively,
     format_round,
 )
+from hourglass.workflow.starting_event import EventPosition
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.fields import MAX_FRAMES_CHARACTERS
 from messages.types import (
@@ -177,6 +178,8 @@ class ChainSnapshot:
     """The release (published code bundle) that must run the phase. None if the on-chain definition names no release."""
     cause_checked_at: tuple[BlockNumber, ChainTime] | None = None
     """The earlier block whose check of the execution's cause still applies. Set only for a stream."""
+    event_position: EventPosition | None = None
+    """The position of the event that started the execution, once the event has been verified."""
     creator: Address | None = field(default=None, compare=False)
     """The workflow's creator. None for a TaskMailbox task."""
     alarm_phases: frozenset[PhaseIndex] = frozenset()

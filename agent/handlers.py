@@ -95,6 +95,7 @@ class Invocation:
             deadline=view.deadline if ends is None else ends,
             kind=slot.kind,
             awaited=self.awaited,
+            event_position=snapshot.event_position,
             chain=chain,
             open_chain=open_no_chain if chains is None else chains.open,
             is_speculative=snapshot.is_speculative,

@@ -34,7 +34,7 @@ from agent.stream_values import StreamCount
 from agent.tick_reads import TickReads
 from agent.timed_steps import timed_step
 from agent.tracing import AgentSpans
-from agent.verification.pipeline import ExecutionOrigin, Message, origin_of
+from agent.verification.pipeline import ExecutionOrigin, Message, VerifiedEvent, origin_of
 from agent.verification.signing import NodeSigning
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.port import Bus
@@ -213,7 +213,7 @@ class NodeIO:
         except ChainError as error:
             return Rejection(error.reason, error.detail, error.advice)
 
-    async def check_cause(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
+    async def check_cause(self, origin: ExecutionOrigin) -> VerifiedEvent | Rejection | None:
         """Verify the event and the account that started the execution."""
         try:
             return await self._check_cause(origin)
@@ -227,7 +227,7 @@ class NodeIO:
         except ChainError as error:
             self.refusals.record(error.reason, error.detail, slot=slot, advice=error.advice)
 
-    async def _check_cause(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
+    async def _check_cause(self, origin: ExecutionOrigin) -> VerifiedEvent | Rejection | None:
         if origin.release is None:
             return await self._causes.check(origin)
         chain, creator = await self._chain_for(origin.release), origin.release.creator

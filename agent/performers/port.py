@@ -17,6 +17,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.starting_event import EventPosition
 from hourglass.workflow.trigger_conditions import Condition
 
 
@@ -53,11 +54,15 @@ class PerformerCall:
     """Receives the explanation of the invalid items that were dropped from a keyed stream's value."""
     open_chain: OpenChain = field(default=open_no_chain, repr=False, compare=False)
     """Opens any of the operator's chains. The performer restricts it to the chains that the workflow declares."""
+    event_position: EventPosition | None = None
+    """The position of the event that started the execution."""
 
     @property
     def public_inputs(self) -> tuple[bytes, ...]:
         """The call's inputs that anyone can read on-chain. They were chosen by other parties, not by this operator."""
         event = () if self.awaited is None else (*self.awaited.topics, self.awaited.data)
+        if self.event_position is not None:
+            event = (*event, self.event_position.block_hash)
         return (
             self.payload,
             self.trigger_data or b"",

@@ -67,6 +67,7 @@ from hourglass.workflow.keyed.observations import KEYED, drop_invalid_items
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import with_release
 from hourglass.workflow.series import TickValue, decode_observations, depth_of
+from hourglass.workflow.starting_event import EventPosition
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import encode_filtered_condition, filtered_event_at
 from hourglass.workflow.value_codecs import BYTES, INT, type_name
@@ -351,6 +352,7 @@ def _build_context(workflow: Workflow, request: Message, chain: ChainSource | No
         phases=workflow.phases,
         reader=None if at is None or chain is None else ChainReader(at[0], at[1], chain, [], others),
         http_session=_http_session(request),
+        _event_position=EventPosition(*position) if (position := request.get("event_position")) else None,
     )
 
 

@@ -13,7 +13,7 @@ slashing protection, which prevents equivocation (signing two results for one sl
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import Generic, Protocol, TypeVar, overload
+from typing import Generic, NamedTuple, Protocol, TypeVar, overload
 
 from agent.checks import (
     AggregatorMessage,
@@ -57,6 +57,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.speculation import can_run_speculatively
+from hourglass.workflow.starting_event import EventPosition
 from hourglass.workflow.tick_clock import LEAD_S
 from messages.types import (
     Attestation,
@@ -116,6 +117,14 @@ class SigningIO(Protocol):
         ...
 
 
+class VerifiedEvent(NamedTuple):
+    """What an operator found when it looked up an execution's starting event."""
+
+    payload: bytes | None
+    """The payload with the full event data, if the on-chain payload contains only the hash of that data."""
+    position: EventPosition
+
+
 class PipelineIO(Protocol):
     """The I/O that the verification pipeline needs. A failure is returned as a `Rejection`, never raised."""
 
@@ -130,11 +139,10 @@ class PipelineIO(Protocol):
         """Read the slot's state from the chain. The message only identifies what to read and is not trusted."""
         ...
 
-    async def check_cause(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
+    async def check_cause(self, origin: ExecutionOrigin) -> VerifiedEvent | Rejection | None:
         """Verify the event and the account that started the execution.
 
-        If the on-chain payload holds only a hash of the event's data, returns the payload with the full data for
-        handlers.
+        Returns what handlers need to know about the starting event, if there is one.
         """
         ...
 
@@ -227,16 +235,16 @@ async def verify(
     is_release = isinstance(snapshot, ChainSnapshot) and snapshot.release is not None
     if rejection := _check_rules(message, snapshot, identity):
         return _as_public(rejection, is_release)
-    payload = await io.check_cause(_execution_origin(slot, message, snapshot))
-    if isinstance(payload, Rejection):
-        return replace(payload, is_about_release=True) if is_release else payload
+    event = await io.check_cause(_execution_origin(slot, message, snapshot))
+    if isinstance(event, Rejection):
+        return replace(event, is_about_release=True) if is_release else event
     if rejection := await _check_tick_signatures(message, snapshot, io, known):
         return _as_public(rejection, is_release)
     if isinstance(snapshot, ReportSnapshot):
         return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
-    return _issue_signing_permit(
-        message, snapshot if payload is None else replace(snapshot, payload=payload), identity, io.signing
-    )
+    if event is not None:
+        snapshot = replace(snapshot, payload=event.payload or snapshot.payload, event_position=event.position)
+    return _issue_signing_permit(message, snapshot, identity, io.signing)
 
 
 def _as_public(rejection: Rejection, is_release: bool) -> Rejection:

@@ -11,7 +11,7 @@ from agent.handlers import Handlers, Invocation
 from agent.other_chains import OtherChains
 from agent.read_point import ReadBlock, first_block_at_or_after, read_point_of
 from hourglass.chain.port import Chain
-from hourglass.chain.starting_event import find_starting_event
+from hourglass.chain.starting_event import find_starting_event, locate_starting_event
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
@@ -38,7 +38,10 @@ class HistoricalChain:
         The copy gets the data that the phase waited for, and the block at which the handler reads the chain. A
         recording stores only timestamps, so the block numbers are looked up on the chain.
         """
-        code = replace(code, other_chains=self.others)
+        event = decode_event_payload(code.request.payload)
+        found = None if event is None else await locate_starting_event(self.chain, event)
+        snapshot = replace(code.snapshot, event_position=None if found is None else found[1])
+        code = replace(code, snapshot=snapshot, other_chains=self.others)
         evidence, phase = code.snapshot, code.snapshot.phase
         began, ended = (
             await self._find_block_at_time(evidence.view.started_at),

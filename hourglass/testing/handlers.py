@@ -11,7 +11,7 @@ from hourglass.testing.contract_answers import MockContracts, build_mock_contrac
 from hourglass.testing.handler_checks import check_reduced_size, run_checked
 from hourglass.testing.mock_chains import ChainSpecs, StubChains, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
-from hourglass.testing.stub_chain import StubChain
+from hourglass.testing.stub_chain import StubChain, mock_block_hash
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.alarms import Found, is_alarm
 from hourglass.workflow.authored_phase import CheckedContext, Phase
@@ -31,6 +31,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
+from hourglass.workflow.starting_event import EventPosition, StartingEvent, encode_full_event_payload
 from hourglass.workflow.value_codecs import Struct, payload_bytes
 
 
@@ -47,6 +48,7 @@ def context_for(
     block: int = 1,
     time: int = 0,
     awaited: SeenEvent | None = None,
+    event: SeenEvent | None = None,
     http: MockHttp | None = None,
     secrets: Mapping[str, str | MockSecret] | None = None,
 ) -> Context:
@@ -72,6 +74,8 @@ def context_for(
         block: The block number that `ctx.chain` reports.
         time: The block timestamp that `ctx.chain` reports.
         awaited: The event that met the phase's condition. Build the event with `logged`.
+        event: The event that started the execution, in place of `payload`. Build the event with `logged`. It is in the
+            block that `ctx.chain` reads.
         http: Mocks the servers behind `ctx.http`: a function from `httpx.Request` to `httpx.Response`, or an httpx
             transport. Only the workflow's declared hosts are reachable.
         secrets: The values of the workflow's secrets by name, each a string or a `MockSecret`.
@@ -88,7 +92,16 @@ def context_for(
             raise ValueError(
                 f"phase {dependency.name!r} is not in the `after` of {phase.name!r}, which can't read its result"
             )
+    if event is not None:
+        if payload != b"":
+            raise ValueError("an event is the execution's payload: pass either `event` or `payload`")
+        started = StartingEvent(
+            event.emitter, event.transaction_hash, event.log_index, event.topics, event.data
+        )
+        payload = encode_full_event_payload(started)
+    log_index = 0 if event is None else event.log_index
     return CheckedContext(
+        _event_position=EventPosition(BlockNumber(block), mock_block_hash(block), ChainTime(time), log_index),
         checked_handler=phase.handler,
         run_checked=partial(run_checked, phase),
         workflow_name="",
@@ -116,7 +129,7 @@ def context_for(
 
 
 def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
-    """Build a contract event for `ctx.awaited`: `logged(TOKEN, "Transfer(address,address,uint256)", ALICE, BOB, 5)`.
+    """Build a contract event for a context: `logged(TOKEN, "Transfer(address,address,uint256)", ALICE, BOB, 5)`.
 
     Args:
         emitter: The address of the contract that emits the event.
@@ -124,7 +137,7 @@ def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
         *arguments: The event's arguments.
 
     Returns:
-        The event, to pass as `awaited` to `context_for`.
+        The event, to pass as `awaited` or `event` to `context_for`.
 
     Raises:
         ValueError: The arguments do not match the signature.

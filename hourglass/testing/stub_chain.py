@@ -15,6 +15,11 @@ from hourglass.workflow.log_filters import Emitters, TopicFilter, alternatives, 
 BLOCK_S = 12
 
 
+def mock_block_hash(number: int) -> bytes:
+    """Return the hash of a mock chain's block."""
+    return bytes(keccak(str(number).encode()))
+
+
 @dataclass(frozen=True, slots=True)
 class StubChain:
     """An offline `ChainSource` with mock contracts, Ethereum's block time and an agent's limits.
@@ -114,7 +119,7 @@ class StubChain:
         return mock_account(self.contracts, account, self.block)
 
     def _header(self, number: BlockNumber) -> BlockHeader:
-        own, parent = (keccak(str(block).encode()) for block in (number, number - 1))
+        own, parent = mock_block_hash(number), mock_block_hash(number - 1)
         return BlockHeader(
             number, own, parent, ChainTime(max(0, self.time - (self.block - number) * BLOCK_S))
         )

@@ -1,8 +1,9 @@
 """The inputs passed to handlers: `Context` for phases and `TaskContext` for TaskMailbox tasks."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from hourglass.reasons import Reason
@@ -11,6 +12,7 @@ from hourglass.workflow.decimals import unscale
 from hourglass.workflow.http_access import HttpAccess, HttpSession
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.starting_event import (
+    EventPosition,
     StartingEvent,
     decode_event_payload,
     is_phase_result_log,
@@ -130,6 +132,7 @@ class Context(HttpAccess):
     """The object behind `ctx.chain`, or None if the handler cannot read the chain."""
     http_session: HttpSession | None = field(default=None, repr=False, compare=False)
     """The session that provides the `ctx.http` client, or None if HTTP is unavailable."""
+    _event_position: EventPosition | None = field(default=None, repr=False, kw_only=True)
 
     @property
     def event(self) -> StartingEvent:
@@ -143,7 +146,7 @@ class Context(HttpAccess):
         event = decode_event_payload(self.payload)
         if event is None:
             raise LookupError("this execution was not started by an event")
-        return event
+        return replace(event, _position=self._event_position)
 
     @property
     def awaited(self) -> SeenEvent:
@@ -222,8 +225,9 @@ class Context(HttpAccess):
     def __reduce__(self) -> tuple[Any, ...]:
         # A handler may send its context to another process. Omit the phases, whose functions cannot be pickled, and the
         # reader and HTTP session, which work only in this process.
-        excluded = ("phases", "reader", "http_session")
-        return Context, tuple(getattr(self, name) for name in self.__slots__ if name not in excluded)
+        excluded = ("phases", "reader", "http_session", "_event_position")
+        rebuild = partial(Context, _event_position=self._event_position)
+        return rebuild, tuple(getattr(self, name) for name in self.__slots__ if name not in excluded)
 
     def _raw_result(self, phase: PhaseReference[T] | str) -> bytes | None:
         if isinstance(phase, str):

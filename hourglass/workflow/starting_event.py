@@ -8,13 +8,22 @@ policy and the pinned payload. The schedule's contract forces both into every pa
 know these topics find no such log, and reject the execution.
 """
 
-from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple, TypeVar
 
 from hourglass.common.keccak import keccak
+from hourglass.reasons import Reason
 from hourglass.workflow import abi, abi_signatures
+from hourglass.workflow.chain_reads import ChainReadError
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRESS, Address
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    ZERO_ADDRESS,
+    Address,
+    BlockNumber,
+    ChainTime,
+)
 from hourglass.workflow.value_codecs import value_type_of
 
 PHASE_COMPLETED_TOPIC = bytes.fromhex("72802adb7c79e988bfe9f4bfc2e234691c1c723d529d42da3acf8ac64ca7fd40")
@@ -148,6 +157,15 @@ def max_start_delay_s(topics: tuple[bytes | None, ...]) -> int:
     return MAX_EVENT_AGE_S if upstream_trust_of(topics) is None else MAX_GUARDED_RESULT_AGE_S
 
 
+class EventPosition(NamedTuple):
+    """Where a starting event is on the chain. Each operator looks it up, because a payload does not contain it."""
+
+    block: BlockNumber
+    block_hash: bytes
+    time: ChainTime
+    log_index: int
+
+
 @dataclass(frozen=True, slots=True)
 class StartingEvent:
     """The contract event that started an execution, available to handlers as `ctx.event`.
@@ -165,6 +183,41 @@ class StartingEvent:
     """The log's zero-based index within its transaction."""
     topics: tuple[bytes, ...]
     data: bytes
+    _position: EventPosition | None = field(default=None, compare=False, repr=False, kw_only=True)
+
+    @property
+    def block(self) -> BlockNumber:
+        """The number of the block that contains the log."""
+        return self._require_position().block
+
+    @property
+    def block_hash(self) -> bytes:
+        """The hash of the block that contains the log."""
+        return self._require_position().block_hash
+
+    @property
+    def time(self) -> ChainTime:
+        """That block's timestamp, in Unix seconds."""
+        return self._require_position().time
+
+    @property
+    def log_index(self) -> int:
+        """The log's zero-based index within its block."""
+        return self._require_position().log_index
+
+    @property
+    def log(self) -> tuple[int, int, bytes, int, bytes, Address, list[bytes], bytes]:
+        """The `Log` struct of Chainlink's `checkLog(Log, bytes)`: index, timestamp, txHash, blockNumber, blockHash,
+        source, topics and data.
+        """
+        topics = self.topics[:LOGGED_TOPIC_COUNT] if is_phase_result_log(self.topics) else self.topics
+        position = self.log_index, self.time, self.transaction_hash, self.block, self.block_hash
+        return *position, self.emitter, list(topics), self.data
+
+    def _require_position(self) -> EventPosition:
+        if self._position is None:
+            raise ChainReadError(Reason.NO_CHAIN, "The handler reads the block of `ctx.event`.")
+        return self._position
 
     @property
     def is_by_hash(self) -> bool:

@@ -34,9 +34,9 @@ BYZANTINE = (
         "speculative requests skip the event check",
         "a request with `certified` set gets signatures for an event that never happened",
         "agent/verification/pipeline.py",
-        "    payload = await io.check_cause(_execution_origin(slot, message, snapshot))\n",
+        "    event = await io.check_cause(_execution_origin(slot, message, snapshot))\n",
         '    is_speculative = getattr(message, "certified", None) is not None\n'
-        "    payload = None if is_speculative else await io.check_cause(_execution_origin(slot, message, snapshot))\n",
+        "    event = None if is_speculative else await io.check_cause(_execution_origin(slot, message, snapshot))\n",
         symptom="its starting event never happened",
         test="tests/unit/agent/test_pipeline.py::test_message_fails_verification_if_its_starting_event_is_rejected",
     ),

@@ -84,7 +84,9 @@ async def read(ctx: Context) -> int:
     kind, times = ctx.payload.decode().split()
     try:
         for index in range(int(times)):
-            if kind == "events":
+            if kind == "balance":
+                await ctx.chain.balance(POOL)
+            elif kind == "events":
                 await ctx.chain.events(POOL, PAID, since=1)
             else:
                 await (ctx.chain.call(POOL, DEBT, index) if kind == "debt" else ctx.chain.call(POOL, BLOB))
@@ -93,7 +95,7 @@ async def read(ctx: Context) -> int:
     return int(times)
 
 
-@pytest.mark.parametrize(("kind", "allowed"), [("debt", 100), ("blob", 3), ("events", 3)])
+@pytest.mark.parametrize(("kind", "allowed"), [("debt", 5_000), ("balance", 100), ("blob", 3), ("events", 3)])
 async def test_each_call_has_an_agents_read_limits_even_if_the_error_is_caught(
     kind: str, allowed: int
 ) -> None:
