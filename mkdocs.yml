@@ -176,6 +176,7 @@ nav:
           - reference/avs-file.md
           - reference/avs-apply.md
           - reference/avs-checks.md
+          - reference/local-networks.md
           - reference/rehearsals.md
           - reference/safe-batches.md
           - reference/bus.md

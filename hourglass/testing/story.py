@@ -108,7 +108,8 @@ class LocalChain:
             trace = await self._request(call, "debug_traceTransaction", tx_hash, {"tracer": "callTracer"})
             data = bytes.fromhex((trace.get("output") or "0x")[2:])
             reason = _describe_revert(call, data) if data else trace.get("error")
-            action = function or (f"0x{call.data[:SELECTOR_BYTES].hex()}" if call.data else "ether transfer")
+            selector = f"0x{call.data[:SELECTOR_BYTES].hex()}" if call.data else "ether transfer"
+            action = selector if call.function is None else call.function.signature
             raise ContractError(f"the transaction to {call.to} reverted: {action}: {reason}")
 
     async def call(self, to: Address | Call, function: str = "", *arguments: Any) -> Any:

@@ -9,6 +9,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.payer import ReportingSender
+from hourglass.operations.progress import Progress
 from hourglass.operations.project.contracts import (
     DeployedProjectContract,
     deploy_contracts,
@@ -29,7 +30,7 @@ POLL_S = 0.05
 
 
 async def deploy_locally(
-    folder: Path, network: "LocalNetwork", outlines: Outlines | None = None
+    folder: Path, network: "LocalNetwork", outlines: Outlines | None = None, progress: Progress | None = None
 ) -> list[DeployedProjectContract]:
     """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet.
 
@@ -39,12 +40,14 @@ async def deploy_locally(
     project, outlines = load_project(folder), outlines or Outlines(folder)
     async with EvmChain.connect(config) as chain:
         sender = ReportingSender.from_config(chain, deployment.admin, config)
+        sender.progress = progress = progress or Progress()
         deployed = await deploy_contracts(folder, chain, sender, deployment.deliveries, outlines)
         if network.second is None or not (project.destination_contracts or project.feeds):
             return deployed
         config = OtherChainConfig(**network.second.settings()).to_chain_config()
         async with open_remote_deliveries(config) as remote:
             sender = ReportingSender.from_config(remote.chain, deployment.admin, config)
+            sender.progress = progress
             others = await deploy_destination_contracts(folder, chain, sender, remote.address, outlines)
     return deployed + [replace(other, name=f"{other.name} on chain {config.chain_id}") for other in others]
 

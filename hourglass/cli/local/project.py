@@ -51,8 +51,10 @@ class LocalProject:
         addresses.
         """
         from hourglass.cli.local.contracts import deploy_locally
+        from hourglass.client.progress import ClientProgress
 
-        for contract in await deploy_locally(self.folder, network, self.outlines):
+        progress = ClientProgress(lambda note: self.say(escape(note)))
+        for contract in await deploy_locally(self.folder, network, self.outlines, progress):
             self.say(f"[dim]{escape(contract.name)} is at {contract.address}[/dim]")
         await self.run_story_hook("prepare", network)
 

@@ -36,7 +36,7 @@ class Creation:
     arguments: Sequence[Any] = ()
     libraries: Sequence[bytes] = ()
     is_bundled: bool = True
-    """True for a contract of this package, whose constructor is known not to use its caller."""
+    """True for a contract of this package, whose consumers take their owner as an argument."""
 
     @property
     def create2_address(self) -> Address:

@@ -4,13 +4,18 @@ import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
+from avs_launch import start_launch
 from shared_chain import SharedChain
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import FACTORY
+from hourglass.chain.local_networks import is_local_network
 from hourglass.cli.local.contracts import local_chain_config
+from hourglass.cli.local.project import LocalProject
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
@@ -165,3 +170,26 @@ async def test_another_network_rejects_such_a_contract_before_it_deploys_the_fir
     with pytest.raises(ConfigError, match=r"constructor of B .* msg.sender"):
         await rehearsal.deploy()
     assert (await rehearsal.chain.head(), read_addresses(rehearsal.folder, LOCAL_CHAIN)) == (before, {})
+
+
+async def test_dev_prints_the_warning_about_the_caller(project: Project) -> None:
+    project.write("contracts: {Till: [Owned]}", Owned=OWNED)
+    anvil = SimpleNamespace(rpc_url=project.chain.rpc.url, chain_id=LOCAL_CHAIN)
+    network = SimpleNamespace(anvil=anvil, deployment=project.deployment, second=None, upstream=None)
+    await LocalProject(project.folder, project.notes.append).prepare(cast("Any", network))
+    assert ["msg.sender" in note for note in project.notes] == [True, False]
+
+
+@pytest.mark.processes
+async def test_a_launched_rehearsal_has_the_local_chain_id_but_is_no_local_network(tmp_path: Path) -> None:
+    async with start_launch(tmp_path) as launch:
+        await launch.apply()
+        async with launch.open() as deployment:
+            source = deployment.source
+            chain = EvmChain(
+                source.chain.rpc,
+                source.chain.chain_id,
+                source.addresses["state_machine"],
+                source.chain.machine,
+            )
+            assert (chain.chain_id, await is_local_network(chain)) == (LOCAL_CHAIN, False)
