@@ -9,6 +9,8 @@ from typing import Any, cast
 
 import pytest
 from avs_launch import start_launch
+from real_safe import RealSafe
+from safe_commands import SafeUser
 from shared_chain import SharedChain
 
 from hourglass.chain.client import EvmChain
@@ -33,6 +35,7 @@ from hourglass.project.contract_addresses import (
 )
 from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.testing.deployment import Deployment
+from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
 REAL, OWNER, TOKEN = (Address(bytes([number]) * 20) for number in (0x7A, 0x7B, 0x7C))
@@ -193,3 +196,16 @@ async def test_a_launched_rehearsal_has_the_local_chain_id_but_is_no_local_netwo
                 source.chain.machine,
             )
             assert (chain.chain_id, await is_local_network(chain)) == (LOCAL_CHAIN, False)
+
+
+async def test_a_safe_gets_no_batch_for_a_contract_that_would_belong_to_the_proxy(
+    rehearsal: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rpc, deployment = rehearsal.chain.rpc, rehearsal.deployment
+    safe = await RealSafe.deploy(DevelopmentChain(rpc.url, LOCAL_CHAIN, (deployment.admin,), rpc))
+    user = SafeUser(safe, rehearsal.folder, {"chain": deployment.settings(rpc.url, LOCAL_CHAIN)})
+    monkeypatch.chdir(rehearsal.folder)
+    rehearsal.write("contracts: {A: [Plain], B: [Owned]}", Plain=PLAIN, Owned=OWNED)
+    with pytest.raises(ConfigError, match=r"constructor of B .* msg.sender"):
+        await user.propose("deploy", "contracts")
+    assert not (rehearsal.folder / ".hourglass").exists()
