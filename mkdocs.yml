@@ -165,6 +165,7 @@ nav:
           - reference/reducers.md
           - Trigger conditions: reference/triggers.md
           - reference/handlers.md
+          - reference/contract-objects.md
           - reference/stream-behaviour.md
           - reference/project-file.md
           - reference/service-health.md

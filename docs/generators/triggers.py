@@ -172,7 +172,7 @@ def _type_rows() -> Iterator[tuple[object, ...]]:
 
 
 def _named_params(value: type, types: tuple[str, ...]) -> Iterator[str]:
-    yield from (f"{kind} {name}" for kind, name in zip(types, value.__annotations__, strict=True))
+    yield from (f"{kind} {name}" for kind, name in zip(types, value.__match_args__, strict=True))
 
 
 def _constructor_rows() -> Iterator[tuple[str, ...]]:

@@ -15,7 +15,7 @@ from hourglass.workflow.identifiers import Address, strip_chain_prefix, to_addre
 MAX_ABI_FILE_BYTES = 16 * 2**20
 ABI_FILE_SUFFIXES = (".json", ".abi", ".sol")
 requested_abi_files: set[Path] = set()
-"""The files that `contract` has read. A build checks that the bundle has them."""
+"""The files that the most recently loaded workflow read. A build checks that the bundle has them."""
 
 
 def contract(

@@ -17,6 +17,7 @@ from hourglass.project.contract_addresses import (
     project_folder,
     requested_contracts,
 )
+from hourglass.project.contract_objects import requested_abi_files
 from hourglass.workflow.authoring import Workflow
 
 
@@ -25,8 +26,9 @@ class _ExecutedModule:
     module: ModuleType
     contracts: frozenset[tuple[Path, str]]
     """The (project folder, contract name) pairs that were looked up while the module ran."""
+    abi_files: frozenset[Path]
     inputs: object
-    """A snapshot of the module's source, the environment and its contract addresses, taken after the module ran. A
+    """A snapshot of the module's source, the environment, its addresses and its ABIs, taken after the module ran. A
     change makes the cached module outdated.
     """
 
@@ -64,10 +66,12 @@ class ExecutedFiles:
         """Return the module of this resolved path, or None if the file has to be executed."""
         executed = self._files.get(path)
         if executed is None or (
-            self.expires and executed.inputs != _snapshot_module_inputs(path, executed.contracts)
+            self.expires
+            and executed.inputs != _snapshot_module_inputs(path, executed.contracts, executed.abi_files)
         ):
             return None
         requested_contracts.update(executed.contracts)
+        requested_abi_files.update(executed.abi_files)
         return executed.module
 
     @contextmanager
@@ -104,8 +108,9 @@ class ExecutedFiles:
             if has_workflow or Path(file) == path:
                 source, contracts = Path(file).resolve(), frozenset(requested_contracts)
                 if source not in self._files or self._files[source].module is not module:
+                    abi_files = frozenset(requested_abi_files)
                     self._files[source] = _ExecutedModule(
-                        module, contracts, _snapshot_module_inputs(source, contracts)
+                        module, contracts, abi_files, _snapshot_module_inputs(source, contracts, abi_files)
                     )
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
@@ -146,8 +151,10 @@ class _AliasLoader(Loader):
         sys.modules[module.__name__] = self.module
 
 
-def _snapshot_module_inputs(path: Path, contracts: frozenset[tuple[Path, str]]) -> object:
-    files = (path, *sorted({folder / ADDRESSES for folder, _ in contracts}))
+def _snapshot_module_inputs(
+    path: Path, contracts: frozenset[tuple[Path, str]], abi_files: frozenset[Path]
+) -> object:
+    files = (path, *sorted({folder / ADDRESSES for folder, _ in contracts} | abi_files))
     # Connecting to a network sets the chain, which affects only the addresses of contracts.
     chain = os.environ.get(CHAIN, str(LOCAL_CHAIN)) if contracts else ""
     return dict(os.environ) | {CHAIN: chain}, [

@@ -17,6 +17,7 @@ from types import ModuleType
 
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.project.contract_addresses import PROJECT, project_folder, requested_contracts
+from hourglass.project.contract_objects import requested_abi_files
 from hourglass.project.executed_files import ExecutedFiles, UncachedLoader
 from hourglass.project.handler_sources import exception_text
 from hourglass.project.missing_modules import missing_module_advice
@@ -33,6 +34,7 @@ def load_workflow(spec: str) -> Workflow:
     """Load a workflow for a command. Raises ConfigError(UNKNOWN_NAME | CODE_DOES_NOT_LOAD) or DefinitionError."""
     location, name = _parse_spec(spec)
     requested_contracts.clear()
+    requested_abi_files.clear()
     try:
         # Keep import-time prints out of stdout, which scripts may parse.
         with redirect_stdout(sys.stderr):

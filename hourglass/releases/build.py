@@ -7,6 +7,7 @@ from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError, ReleaseError
+from hourglass.project.contract_objects import requested_abi_files
 from hourglass.project.workflow_files import find_module_file, load_workflow, resolve_module_name
 from hourglass.reasons import Reason
 from hourglass.releases.build_rules import CURRENT_RULES, BuildRules
@@ -54,7 +55,10 @@ def load_declarations(folder: Path, specs: Sequence[str], files: Mapping[str, by
     relative_specs = {_relative_spec(root, spec, files) for spec in specs}
     for spec in sorted(relative_specs):
         _check_root_is_no_package(root, spec, files)
-    workflows = {spec: load_workflow(str(root / spec)) for spec in sorted(relative_specs)}
+    workflows = {}
+    for spec in sorted(relative_specs):
+        workflows[spec] = load_workflow(str(root / spec))
+        _check_abi_files(root, files)
     _check_imports(root, set(sys.modules) - modules_before, files)
     uses = find_uses(files, (spec.partition(":")[0] for spec in relative_specs))
     chains = tuple(sorted({chain_id for workflow in workflows.values() for chain_id in workflow.chains}))
@@ -109,6 +113,18 @@ def _check_root_is_no_package(root: Path, spec: str, files: Mapping[str, bytes])
             f"The workflow {quoted(spec)} uses the project folder as a package, which agents cannot import. "
             "Move the package into a subfolder, or delete the top-level __init__.py and use absolute imports.",
         )
+
+
+def _check_abi_files(root: Path, files: Mapping[str, bytes]) -> None:
+    """Raise ReleaseError if the workflow that was just loaded read an ABI file that is missing from the bundle."""
+    for file in sorted(requested_abi_files):
+        path = file.relative_to(root).as_posix() if file.is_relative_to(root) else str(file)
+        if path not in files:
+            raise ReleaseError(
+                Reason.BUNDLE_INCOMPLETE,
+                f"The workflows read the ABI file {quoted(path)}, which the bundle omits. Write its path as a plain "
+                "string in `contract()` or add it to `release.include`, and do not list it in `release.exclude`.",
+            )
 
 
 def _check_imports(root: Path, modules: Iterable[str], files: Mapping[str, bytes]) -> None:

@@ -6,6 +6,7 @@ local to a machine.
 
 import io
 import os
+import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from itertools import islice
@@ -14,6 +15,7 @@ from pathlib import Path
 from hourglass.errors import ReleaseError
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT
 from hourglass.reasons import Reason
+from hourglass.releases.abi_files import find_abi_paths
 from hourglass.releases.archive import entry_size
 from hourglass.releases.build_rules import ALL_RULES, CURRENT_RULES, BuildRules
 from hourglass.releases.config import ReleaseConfig
@@ -83,11 +85,11 @@ def read_project(folder: Path, config: ReleaseConfig, rules: BuildRules = CURREN
         raise ReleaseError(
             Reason.BUNDLE_TOO_LARGE, f"It has more than {MAX_FILES:,} files, reached at {quoted(paths[-1])}."
         )
-    files, total = {}, 0
-    for path in paths:
+    files, total, walked = {}, 0, len(paths)
+    for index, path in enumerate(paths):
         check_path(path)
         _check_link(root, path, paths)
-        files[path] = _normalized(path, _read(root, path), rules)
+        files[path] = _normalized(path, _read(root, path), rules, is_abi=index >= walked)
         total += entry_size(len(files[path]))
         if total > MAX_BUNDLE_BYTES:
             largest = max(files, key=lambda name: len(files[name]))
@@ -97,16 +99,36 @@ def read_project(folder: Path, config: ReleaseConfig, rules: BuildRules = CURREN
             )
         if kind := key_in(path, files[path]):
             raise ReleaseError(Reason.KEY_IN_BUNDLE, f"{quoted(path)} looks like {kind}.")
+        if path.endswith(".py"):
+            # The loop also visits the paths that are appended here.
+            paths += sorted(set(_abi_files(root, path, files[path], config)) - set(paths))
     return files
+
+
+def _abi_files(root: Path, module: str, source: bytes, config: ReleaseConfig) -> Iterator[str]:
+    """Yield the existing files that a module passes to `contract`, unless `exclude` lists them."""
+    folder = "" if (root / PROJECT).is_file() else posixpath.dirname(module)
+    for written in find_abi_paths(source):
+        path = posixpath.normpath(posixpath.join(folder, written))
+        if path.startswith(("/", "../")) or not os.path.isfile(root / path):
+            continue  # Loading the workflow reports the cause.
+        if not _is_excluded(Path(path), Patterns(config.exclude)):
+            _link_target(root, path)
+            yield path
+
+
+def _is_excluded(file: Path, exclude: Patterns) -> bool:
+    steps = ((step.as_posix(), step != file) for step in (*file.parents[:-1], file))
+    return any(_ALWAYS_OMITTED.matches(*step) or exclude.matches(*step) for step in steps)
 
 
 def would_select(file: Path, config: ReleaseConfig) -> bool:
     """Return True if a file at this relative path would go into the bundle. The file need not exist."""
-    include, exclude, is_selected = Patterns(config.include), Patterns(config.exclude), True
+    if _is_excluded(file, Patterns(config.exclude)):
+        return False
+    include, is_selected = Patterns(config.include), True
     for step in (*reversed(file.parents[:-1]), file):
         path, is_folder = step.as_posix(), step != file
-        if _ALWAYS_OMITTED.matches(path, is_folder) or exclude.matches(path, is_folder):
-            return False
         is_omitted = _OMITTED_BY_DEFAULT[CURRENT_RULES].matches(path.lower(), is_folder)
         is_selected = include.matches(path, is_folder) or (is_selected and not is_omitted)
     return is_selected or file.as_posix() in ALWAYS_INCLUDED
@@ -201,9 +223,9 @@ def _read(root: Path, path: str) -> bytes:
     return content
 
 
-def _normalized(path: str, content: bytes, rules: BuildRules) -> bytes:
+def _normalized(path: str, content: bytes, rules: BuildRules, is_abi: bool) -> bytes:
     # A NUL byte indicates UTF-16 or binary data, which Git does not convert either.
-    if not path.lower().endswith(NORMALIZED_SUFFIXES) or b"\0" in content:
+    if not (is_abi or path.lower().endswith(NORMALIZED_SUFFIXES)) or b"\0" in content:
         return content
     content = content.replace(b"\r\n", b"\n")
     return _without_sections(content, rules.omitted_sections) if path == PROJECT else content

@@ -15,6 +15,7 @@ from hourglass.testing.stub_chain import StubChain, mock_block_hash
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.alarms import Found, is_alarm
 from hourglass.workflow.authored_phase import CheckedContext, Phase
+from hourglass.workflow.calls import Contract
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.context import Context
 from hourglass.workflow.http_access import HttpSession
@@ -128,7 +129,7 @@ def context_for(
     )
 
 
-def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
+def logged(emitter: Contract | Address | str, event: abi_signatures.EventLike, *arguments: Any) -> SeenEvent:
     """Build a contract event for a context: `logged(TOKEN, "Transfer(address,address,uint256)", ALICE, BOB, 5)`.
 
     Args:

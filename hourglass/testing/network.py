@@ -64,6 +64,7 @@ from hourglass.workflow import abi_signatures
 from hourglass.workflow.alarms import Found
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.calls import Contract
 from hourglass.workflow.definition import PhaseDefinition, is_stream_metadata
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
@@ -240,7 +241,9 @@ class MemoryNetwork:
             event.emitter, event.topics, encode_result_log_data(encode_by_runtime_type(result))
         )
 
-    async def execute_on(self, emitter: Address | str, event: str, *arguments: Any) -> ExecutionId:
+    async def execute_on(
+        self, emitter: Contract | Address | str, event: abi_signatures.EventLike, *arguments: Any
+    ) -> ExecutionId:
         """Emit a contract event and start an execution for the event, as an event schedule would.
 
         Args:
@@ -264,7 +267,9 @@ class MemoryNetwork:
             encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, data))
         )
 
-    def log(self, emitter: Address | str, event: str, *arguments: Any) -> None:
+    def log(
+        self, emitter: Contract | Address | str, event: abi_signatures.EventLike, *arguments: Any
+    ) -> None:
         """Emit a contract event in a new block: `network.log(TOKEN, "Paid(address,uint256)", ALICE, 5)`.
 
         Args:

@@ -23,8 +23,9 @@ from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.development_chain import PUBLISH_S
+from hourglass.workflow.abi_signatures import FunctionLike
 from hourglass.workflow.abi_signatures import parse_function_signature as parsed
-from hourglass.workflow.calls import Call
+from hourglass.workflow.calls import Call, Contract
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
@@ -67,7 +68,12 @@ class LocalChain:
         return cls(anvil.rpc, tuple(account.address for account in anvil.accounts), say, ceil(anvil.block_s))
 
     async def send(
-        self, to: Address | Call, function: str = "", *arguments: Any, sender: int | Address = 0, wei: int = 0
+        self,
+        to: Contract | Address | Call,
+        function: FunctionLike = "",
+        *arguments: Any,
+        sender: int | Address = 0,
+        wei: int = 0,
     ) -> None:
         """Send a transaction and wait until it is mined.
 
@@ -112,7 +118,7 @@ class LocalChain:
             action = selector if call.function is None else call.function.signature
             raise ContractError(f"the transaction to {call.to} reverted: {action}: {reason}")
 
-    async def call(self, to: Address | Call, function: str = "", *arguments: Any) -> Any:
+    async def call(self, to: Contract | Address | Call, function: FunctionLike = "", *arguments: Any) -> Any:
         """Call a contract function at the latest block, without sending a transaction.
 
         Args:
@@ -126,7 +132,7 @@ class LocalChain:
         Raises:
             ContractError: The call reverted.
         """
-        if not (function or isinstance(to, Call)):
+        if function == "" and not isinstance(to, Call):
             raise ValueError(
                 f'The call to {to} names no function: add a signature, such as "paused()(bool)".'
             )
@@ -135,7 +141,7 @@ class LocalChain:
         returned = await self._request(call, "eth_call", request, "latest")
         return call.decode_result(bytes.fromhex(returned[2:]))
 
-    async def until(self, to: Address | Call, function: str = "", *arguments: Any) -> Any:
+    async def until(self, to: Contract | Address | Call, function: FunctionLike = "", *arguments: Any) -> Any:
         """Poll a contract function until it returns a truthy value, such as True or a non-zero number.
 
         Args:
@@ -160,11 +166,13 @@ class LocalChain:
         await asyncio.sleep(PUBLISH_S)
         return returned
 
-    async def _to_call(self, to: Address | Call, function: str, arguments: tuple[Any, ...]) -> Call:
+    async def _to_call(
+        self, to: Contract | Address | Call, function: FunctionLike, arguments: tuple[Any, ...]
+    ) -> Call:
         if not isinstance(to, Call):
-            signature = parsed(function) if function else None
+            signature = parsed(function) if function != "" else None
             return Call(to, signature.encode_calldata(arguments) if signature else b"", function=signature)
-        if function or arguments:
+        if function != "" or arguments:
             raise ValueError(f"A `Call` already has its function and arguments: remove {function!r}.")
         if to.chain_id is not None and to.chain_id != int(await self.rpc.request("eth_chainId"), 16):
             raise ValueError(f"The call is for chain {to.chain_id}, but a story runs on the source chain.")
@@ -191,7 +199,7 @@ def _describe_revert(call: Call, data: bytes) -> str:
     return call.describe_revert(data) if text == f"0x{data.hex()}" else text
 
 
-def calldata(function: str, *arguments: Any) -> bytes:
+def calldata(function: FunctionLike, *arguments: Any) -> bytes:
     """ABI-encode a function call, for example to pass to a contract that makes the call later.
 
     Args:

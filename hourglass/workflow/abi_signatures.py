@@ -21,6 +21,7 @@ from hourglass.workflow.abi_values import (
     to_abi_tuple,
     undecoded,
 )
+from hourglass.workflow.log_filters import TopicFilter, build_any_of_filter
 from hourglass.workflow.topics import decode_topic, encode_filter, encode_topic
 
 SELECTOR_BYTES = 4
@@ -125,7 +126,7 @@ class EventSignature:
     def __call__(self, /, *filters: Any, **named: Any) -> "EventSignature":
         """Return this event with filters by position or name. Raises ValueError if they can never match."""
         filtered = replace(self, filters=self._merge_filters(filters, named))
-        filtered.build_topic_filter(())
+        filtered.build_log_filter(())
         return filtered
 
     def __str__(self) -> str:
@@ -165,6 +166,11 @@ class EventSignature:
     def topic(self) -> bytes:
         """The event's first topic: the keccak256 hash of its signature."""
         return bytes(keccak(self.signature.encode()))
+
+    def build_log_filter(self, filters: Sequence[Any]) -> TopicFilter:
+        """Build a topic filter as `build_topic_filter` does, but each value may be a list of alternatives."""
+        unfiltered = EventSignature(self.declaration) if self.filters else self
+        return build_any_of_filter(unfiltered.build_topic_filter, self._merge_filters(filters, {}))
 
     def build_topic_filter(self, filters: Sequence[Any]) -> tuple[bytes | None, ...]:
         """Build a topic filter from values of the indexed parameters. None matches any value.

@@ -49,7 +49,7 @@ class ComparesAsAddress:
 
 
 class AddressText(ComparesAsAddress, str):
-    """A checksummed address string, as contracts return it to handlers."""
+    """An address string. Calls and events give it to handlers in checksummed form."""
 
     __slots__ = ()
     __hash__ = str.__hash__
@@ -74,6 +74,15 @@ class AuthorAddress(ComparesAsAddress, Address, metaclass=_IncludesEveryAddress)
 
 # The name of a handler's result type is part of stored records and of messages.
 AuthorAddress.__name__ = Address.__name__
+
+
+def make_comparable(value: Any) -> Any:
+    """Convert an address, also as a string or in a list, to a type that compares by value. Its hash and text stay."""
+    if type(value) is list:
+        return list(map(make_comparable, value))
+    if type(value) is str and ADDRESS_TEXT.fullmatch(value):
+        return AddressText(value)
+    return AuthorAddress(value) if type(value) is Address else value
 
 
 def author_address(value: object) -> Address:

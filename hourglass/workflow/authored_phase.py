@@ -112,6 +112,8 @@ class Phase(PhaseReference[T]):
     """
     permissions: Permissions = field(default_factory=Permissions)
     """The hosts and secrets that the phase's workflow declares."""
+    _filter_doubts: tuple[str, ...] = ()
+    """The reasons why event filters of the condition can never match. The encoded condition lacks the events' types."""
 
 
 MIN_CHECK_INTERVAL_S = 1

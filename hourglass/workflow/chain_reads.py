@@ -12,8 +12,10 @@ from typing import Any, Protocol, TypeVar
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi_signatures
+from hourglass.workflow.abi_values import NamedValues
+from hourglass.workflow.addresses import make_comparable
 from hourglass.workflow.block_header import BlockHeader
-from hourglass.workflow.calls import Call
+from hourglass.workflow.calls import Call, Contract
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -26,7 +28,6 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.log_filters import (
     Emitters,
     TopicFilter,
-    build_any_of_filter,
     encode_choice,
     is_choice,
 )
@@ -55,10 +56,13 @@ class SeenEvent:
     log_index: int
     """The log's zero-based index within its block."""
     transaction_hash: bytes
-    signature: str = field(default="", compare=False)
+    signature: abi_signatures.EventLike = field(default="", compare=False)
     """The event signature that was passed to `ctx.chain.events`, or an empty string."""
 
-    def args(self, event: str = "") -> tuple[Any, ...]:
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "emitter", make_comparable(self.emitter))
+
+    def args(self, event: abi_signatures.EventLike = "") -> NamedValues:
         """Decode the event's arguments.
 
         Args:
@@ -123,6 +127,10 @@ class Transaction:
     gas_used: int = 0
     gas_price: int = 0
     events: tuple[SeenEvent, ...] = ()
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "sender", make_comparable(self.sender))
+        object.__setattr__(self, "to", make_comparable(self.to))
 
 
 T = TypeVar("T")
@@ -375,12 +383,17 @@ class ChainReader:
             problem = "nothing" if not data else f"another type: {error}"
             raise ContractError(f"{name} on {call.to} returned {problem}") from error
 
-    async def call(self, contract: Address | bytes | str, function: str, *arguments: Any) -> Any:
+    async def call(
+        self,
+        contract: Contract | Address | bytes | str,
+        function: abi_signatures.FunctionLike,
+        *arguments: Any,
+    ) -> Any:
         """Call a contract function with `eth_call`.
 
         Args:
             contract: The contract's address.
-            function: The signature in Foundry's notation: name, parameter types and return types.
+            function: A Solidity declaration, an ABI entry, or the name, parameter types and return types.
             *arguments: The function's arguments.
 
         Returns:
@@ -397,10 +410,10 @@ class ChainReader:
             balance = await ctx.chain.call(token, "balanceOf(address)(uint256)", holder)
             ```
         """
-        to, signature = to_address(contract), abi_signatures.parse_function_signature(function)
-        return await self.read(Call(to, signature.encode_calldata(arguments), function=signature))
+        signature = abi_signatures.parse_function_signature(function)
+        return await self.read(Call(contract, signature.encode_calldata(arguments), function=signature))
 
-    async def balance(self, account: Address | bytes | str) -> int:
+    async def balance(self, account: Contract | Address | bytes | str) -> int:
         """Read an account's ether balance.
 
         Args:
@@ -413,9 +426,9 @@ class ChainReader:
             ChainReadError: The agent could not perform the read.
             ValueError: The address is invalid.
         """
-        return await self._record_failure(self.source.balance(to_address(account)))
+        return await self._record_failure(self.source.balance(self._to_own_address(account)))
 
-    async def nonce(self, account: Address | bytes | str) -> int:
+    async def nonce(self, account: Contract | Address | bytes | str) -> int:
         """Read an account's nonce.
 
         Args:
@@ -428,9 +441,9 @@ class ChainReader:
             ChainReadError: The agent could not perform the read.
             ValueError: The address is invalid.
         """
-        return await self._record_failure(self.source.nonce(to_address(account)))
+        return await self._record_failure(self.source.nonce(self._to_own_address(account)))
 
-    async def code(self, account: Address | bytes | str) -> bytes:
+    async def code(self, account: Contract | Address | bytes | str) -> bytes:
         """Read an account's runtime code.
 
         Args:
@@ -443,9 +456,9 @@ class ChainReader:
             ChainReadError: The agent could not perform the read.
             ValueError: The address is invalid.
         """
-        return await self._record_failure(self.source.code(to_address(account)))
+        return await self._record_failure(self.source.code(self._to_own_address(account)))
 
-    async def storage(self, contract: Address | bytes | str, slot: int | bytes | str) -> bytes:
+    async def storage(self, contract: Contract | Address | bytes | str, slot: int | bytes | str) -> bytes:
         """Read a storage slot.
 
         Args:
@@ -461,7 +474,7 @@ class ChainReader:
         """
         if type(slot) is not int or not 0 <= slot < 2 ** (8 * WORD_BYTES):
             slot = int.from_bytes(_to_word(slot, "a storage slot"))
-        return await self._record_failure(self.source.storage(to_address(contract), slot))
+        return await self._record_failure(self.source.storage(self._to_own_address(contract), slot))
 
     async def transaction(self, tx_hash: bytes | str) -> Transaction:
         """Read a transaction that was mined in the reader's block or earlier.
@@ -481,8 +494,8 @@ class ChainReader:
 
     async def events(
         self,
-        contract: Address | bytes | str | Collection[Address | bytes | str],
-        event: str,
+        contract: Contract | Address | bytes | str | Collection[Contract | Address | bytes | str],
+        event: abi_signatures.EventLike,
         *filters: Any,
         since: int | None = None,
         within: int | str | timedelta | None = None,
@@ -495,8 +508,8 @@ class ChainReader:
 
         Args:
             contract: The contract's address, or a list of up to 100 addresses.
-            event: The event signature. Mark parameters `indexed` unless the indexed ones come first, as in
-                "Paid(uint256,address indexed)".
+            event: A contract object's event, a declaration or a signature. In a signature, mark parameters `indexed`
+                unless the indexed ones come first, as in "Paid(uint256,address indexed)".
             *filters: Values that the indexed parameters must have, in order. None matches any value, and a list
                 matches any of its values.
             since: The number of recent blocks to search. This is a count, not a block number.
@@ -518,8 +531,9 @@ class ChainReader:
             volume = sum(transfer.args()[2] for transfer in transfers)
             ```
         """
-        emitters = encode_choice(contract, to_address) if is_choice(contract) else to_address(contract)
-        topics = build_any_of_filter(abi_signatures.parse_event_signature(event).build_topic_filter, filters)
+        address = self._to_own_address
+        emitters = encode_choice(contract, address) if is_choice(contract) else address(contract)
+        topics = abi_signatures.parse_event_signature(event).build_log_filter(filters)
         if [since, within, from_block].count(None) != 2 or (from_block is None and to_block is not None):
             raise ValueError(
                 "give either `within` (a duration), `since` (a number of blocks) or `from_block` (a block number), "
@@ -534,6 +548,14 @@ class ChainReader:
             return ()
         logs = await self._record_failure(self.source.logs(emitters, topics, blocks, last))
         return tuple(replace(log, signature=event) for log in logs)
+
+    def _to_own_address(self, account: object) -> Address:
+        """Convert an address. Raises ValueError for a contract object of another chain, which would read as empty."""
+        if isinstance(account, Contract) and account._chain_id not in (None, self._chain_id):
+            raise ValueError(
+                f"{account} is on another chain: use the reader from `ctx.chain.on({account._chain_id})`"
+            )
+        return to_address(account)
 
     async def _count_blocks(self, since: int | None, within: int | str | timedelta | None) -> int:
         if within is not None:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar
 
 from hourglass.reasons import Reason
+from hourglass.workflow.addresses import make_comparable
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.decimals import unscale
 from hourglass.workflow.http_access import HttpAccess, HttpSession
@@ -134,6 +135,9 @@ class Context(HttpAccess):
     """The session that provides the `ctx.http` client, or None if HTTP is unavailable."""
     _event_position: EventPosition | None = field(default=None, repr=False, kw_only=True)
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "operator", make_comparable(self.operator))
+
     @property
     def event(self) -> StartingEvent:
         """The contract event that started the execution. Every operator has verified it on-chain.
@@ -206,7 +210,8 @@ class Context(HttpAccess):
         raw = self._raw_result(phase)
         if raw is None:
             raise NoResultError(f"phase {phase.name!r} ended without a result")
-        return phase.result_type.decode(raw)
+        value: T = make_comparable(phase.result_type.decode(raw))
+        return value
 
     def has_result(self, phase: PhaseReference[T]) -> bool:
         """Check whether an earlier phase produced a result.
@@ -304,6 +309,9 @@ class TaskContext(HttpAccess):
     """The Unix time after which the mailbox rejects the result."""
     http_session: HttpSession | None = field(default=None, repr=False, compare=False)
     """The session that provides the `http` client, or None if HTTP is unavailable."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "operator", make_comparable(self.operator))
 
     def __reduce__(self) -> tuple[Any, ...]:
         # The HTTP session works only in this process.

@@ -163,7 +163,7 @@ class _Parser:
                 tokens.skip_group()
         if tokens.peek() == "{":
             tokens.skip_group()
-        elif has_modifier and not scope:
+        elif has_modifier:
             # Without a body, the word is more likely a typo such as `return (bool)`, which would lose the types.
             unknown = min(attributes.difference(FUNCTION_ATTRIBUTES))
             raise ValueError(f"unexpected word {unknown!r} after the parameters of {name}")

@@ -11,13 +11,16 @@ from typing import Any, Protocol
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow import abi, abi_signatures
+from hourglass.workflow.calls import Contract
 from hourglass.workflow.context import PhaseReference
+from hourglass.workflow.event_filters import build_event_filter
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_address
 from hourglass.workflow.schedules import Schedule, build_schedule
 from hourglass.workflow.starting_event import AwaitedResult
+from hourglass.workflow.topics import to_stored_filter
 from hourglass.workflow.trigger_conditions import ChainEvent
-from hourglass.workflow.triggers import TopicFilter, chain_event
+from hourglass.workflow.triggers import TopicFilter, parse_source_address
 
 UNSIGNED = re.compile(r"uint\d*")
 
@@ -125,14 +128,18 @@ class AutomaticStarts:
         return new_schedule
 
     def on_event(
-        self, emitter: Address | str, event: str, *topic_filters: TopicFilter, at_least: int = 0
+        self,
+        emitter: Contract | Address | str,
+        event: abi_signatures.EventLike,
+        *topic_filters: TopicFilter,
+        at_least: int = 0,
     ) -> ChainEvent:
         """Start an execution for each matching contract event. Handlers read the event as `ctx.event`.
 
         Args:
             emitter: The address of the contract that emits the event.
-            event: The event signature.
-            *topic_filters: Values that the indexed parameters must have, as for `chain_event`.
+            event: The event's signature or declaration, or a contract object's event, as in `token.Transfer(to=vault)`.
+            *topic_filters: Values that the indexed parameters must have, in order. None matches any value.
             at_least: Ignore events whose amount is smaller, at no cost. The amount is the first parameter that is not
                 indexed, and must be an unsigned integer.
 
@@ -147,11 +154,14 @@ class AutomaticStarts:
             workflow.on_event(token, "Transfer(address,address,uint256)", at_least=10**6)
             ```
         """
-        event_filter = chain_event(emitter, event, *topic_filters)
-        assert isinstance(event_filter, ChainEvent)
+        wanted, address = (
+            build_event_filter(event, topic_filters),
+            parse_source_address(emitter, "an event's emitter"),
+        )
+        event_filter = ChainEvent(address, to_stored_filter(wanted.topics), doubt=wanted.doubt)
         if at_least:
-            _check_amount(abi_signatures.parse_event_signature(event), len(topic_filters), at_least)
-            event_filter = MinimumAmountEvent(event_filter.emitter, event_filter.topics, at_least)
+            _check_amount(wanted.event, len(wanted.topics) - 1, at_least)
+            event_filter = MinimumAmountEvent(address, event_filter.topics, at_least, doubt=wanted.doubt)
         self.awaited.append(event_filter)
         return event_filter
 
@@ -230,7 +240,7 @@ def _check_amount(event: abi_signatures.EventSignature, filters: int, at_least: 
     The amount is the first parameter that is not indexed. Its type must be a uint that is large enough for `at_least`.
     """
     arguments = event.arguments
-    if any(parameter.is_indexed for parameter in arguments):
+    if event.is_marked:
         unindexed = [parameter.type for parameter in arguments if not parameter.is_indexed]
     else:
         # Without `indexed` marks, any leading parameter may be indexed, so assume that the first uint is the amount.

@@ -9,11 +9,13 @@ know these topics find no such log, and reject the execution.
 """
 
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 from hourglass.common.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow import abi, abi_signatures
+from hourglass.workflow.abi_values import NamedValues
+from hourglass.workflow.addresses import make_comparable
 from hourglass.workflow.chain_reads import ChainReadError
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import (
@@ -219,6 +221,9 @@ class StartingEvent:
             raise ChainReadError(Reason.NO_CHAIN, "The handler reads the block of `ctx.event`.")
         return self._position
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "emitter", make_comparable(self.emitter))
+
     @property
     def is_by_hash(self) -> bool:
         """True if this is a placeholder that holds only the hash of a large event. Handlers always receive the full
@@ -226,7 +231,7 @@ class StartingEvent:
         """
         return self.emitter == ZERO_ADDRESS
 
-    def args(self, event: str) -> tuple[Any, ...]:
+    def args(self, event: abi_signatures.EventLike) -> NamedValues:
         """Decode the event's arguments.
 
         Args:

@@ -1,5 +1,6 @@
 """Encodes indexed event arguments, and the filters on them, as log topics."""
 
+import re
 from collections.abc import Iterable
 from typing import Any
 
@@ -9,6 +10,7 @@ from hourglass.workflow.abi_declarations import Parameter
 from hourglass.workflow.abi_values import decode_values
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ChecksumError, HasAddress
 
+HEX_TEXT = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
 ZERO_WORD = bytes(WORD)
 EXACTLY_ZERO = bytes(keccak(b"Hourglass zero topic"))
 """Stands for the value zero in a schedule's stored filter, where zero itself is the wildcard."""
@@ -16,6 +18,8 @@ EXACTLY_ZERO = bytes(keccak(b"Hourglass zero topic"))
 
 def encode_topic(parameter: Parameter, value: Any) -> bytes:
     """Return the topic that a contract logs for this value. Raises ValueError if the value has the wrong type."""
+    if parameter.type == "bytes" and isinstance(value, str) and HEX_TEXT.fullmatch(value):
+        value = bytes.fromhex(value[2:])
     if parameter.type in ("string", "bytes") and isinstance(value, str | bytes | bytearray):
         return bytes(keccak(value.encode() if isinstance(value, str) else bytes(value)))
     if parameter.depth:
@@ -40,6 +44,8 @@ def encode_filter(parameter: Parameter, value: Any) -> bytes:
 
     Raises ValueError if no log can match.
     """
+    if parameter.type == "string" and isinstance(value, bytes) and len(value) == WORD and not _is_text(value):
+        return bytes(value)  # The string's hash, as `args()` returns it.
     try:
         return encode_topic(parameter, value)
     except ValueError as mismatch:
@@ -50,6 +56,10 @@ def encode_filter(parameter: Parameter, value: Any) -> bytes:
         except ValueError:
             raise mismatch from None
         return topic
+
+
+def _is_text(data: bytes) -> bool:
+    return data.decode(errors="replace").encode() == data
 
 
 def can_be_logged(parameter: Parameter, topic: bytes) -> bool:

@@ -5,10 +5,11 @@ limits on total size, depth and number of conditions are checked separately, in 
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.abi_signatures import EventSignature
 from hourglass.workflow.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ChainId, PhaseIndex
 
@@ -204,6 +205,8 @@ class ChainEvent:
 
     emitter: Address
     topics: tuple[bytes, ...]
+    doubt: str = field(default="", kw_only=True, compare=False, repr=False)
+    """The reason why the author's filter can never match, which `validate` reports."""
 
     def __post_init__(self) -> None:
         if not 1 <= len(self.topics) <= MAX_TOPICS:
@@ -232,9 +235,9 @@ class ChainEvent:
 
 @dataclass(frozen=True, slots=True)
 class FilteredEvent(ChainEvent):
-    """An event condition with a `where` predicate on the event's arguments. It cannot be stored in a definition."""
+    """An event condition with a `where` predicate or a filter for zero. It cannot be stored in a definition."""
 
-    signature: str = ""
+    signature: str | EventSignature = ""
     where: Callable[..., object] | None = None
     """The function that accepts or rejects an event, given the event's arguments. The value is None in a process that
     does not run the workflow's code.
@@ -243,6 +246,8 @@ class FilteredEvent(ChainEvent):
     """The position of this event among the leaves of the condition tree. The handler process uses the position to find
     the event's `where` function.
     """
+    zero_topics: tuple[int, ...] = ()
+    """The positions of the topics that must be zero. In `topics` they are wildcards."""
 
     def find_first_accepted_event(self, events: Iterable[SeenEvent]) -> int | None:
         """Return the index of the first event that satisfies `where`, or None.
@@ -252,7 +257,11 @@ class FilteredEvent(ChainEvent):
         return next((number for number, event in enumerate(events) if self._passes_filter(event)), None)
 
     def _passes_filter(self, event: SeenEvent) -> bool:
-        assert self.where is not None, "`where` is only available in the handler process"
+        assert self.where or self.zero_topics, "the filters are only available in the handler process"
+        if any(any(event.topics[position]) for position in self.zero_topics):
+            return False
+        if self.where is None:
+            return True
         accepted = self.where(*event.args(self.signature))
         if not isinstance(accepted, bool):
             raise TriggerError(f"`where` of {self.signature!r} must return True or False, not {accepted!r}.")

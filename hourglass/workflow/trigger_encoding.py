@@ -175,9 +175,8 @@ def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> byt
                     "`when`."
                 )
             kind = TYPE_BY_CLASS[ResultCompare if isinstance(leaf, ResultCompare) else type(leaf)]
-            params = abi.encode(
-                LEAVES[kind].params, [getattr(leaf, leaf_field.name) for leaf_field in fields(leaf)]
-            )
+            values = [getattr(leaf, leaf_field.name) for leaf_field in fields(leaf) if leaf_field.compare]
+            params = abi.encode(LEAVES[kind].params, values)
     return abi.encode(ENVELOPE_ABI, [int(kind), params])
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from waiting import eventually, on_virtual_time
 
-from hourglass import Context, Workflow, any_of, chain_event
+from hourglass import Context, Workflow, any_of, chain_event, contract
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution import PhaseStatus
@@ -65,6 +65,26 @@ async def test_the_handler_sees_the_event_that_its_phase_waited_for() -> None:
         block = network.ledger.head.number
         pay(network, 8)
         assert await network.result(execution, receipt) == f"7 in block {block}"
+
+
+@on_virtual_time
+async def test_a_phase_that_waits_for_a_burn_ignores_other_transfers() -> None:
+    token = contract(
+        TOKEN, "event Sent(address indexed to, uint256 value); function supply() returns (uint256);"
+    )
+    workflow = Workflow("burns", operator_set=1, threshold="66.67%")
+
+    @workflow.conditional(timeout=600, when=chain_event(token, token.Sent(to=bytes(20))))
+    async def left(ctx: Context) -> int:
+        assert ctx.awaited.emitter == str(token).lower()
+        return int(await ctx.chain.read(token.supply()) - ctx.awaited.args(token.Sent).value)
+
+    async with memory_network(workflow, chain={token: {"supply": 100}}) as network:
+        execution = await network.execute()
+        await refused(network, execution)
+        network.log(token, token.Sent, token, 1)
+        network.log(token, token.Sent, bytes(20), 7)
+        assert await network.result(execution, left) == 93
 
 
 @on_virtual_time

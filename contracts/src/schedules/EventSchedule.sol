@@ -20,7 +20,8 @@ contract EventSchedule is ScheduleAccount {
     /// @param creator The workflow's creator. The schedule executes the creator's latest workflow version with this
     /// name.
     /// @param emitter The contract whose events are watched.
-    /// @param topics The topics to match, starting with the event signature. Zero is a wildcard.
+    /// @param topics The topics to match, starting with the event signature. Zero is a wildcard, and
+    /// `EXACTLY_ZERO` matches only zero.
     struct Terms {
         address creator;
         string workflowName;
@@ -65,6 +66,8 @@ contract EventSchedule is ScheduleAccount {
 
     /// @notice The first word of an event payload. It tells operators to verify that the event was emitted.
     bytes32 public constant EVENT = keccak256("Hourglass event");
+    /// @notice Stands for the value zero in `Terms.topics`, as in a filter for transfers to the zero address.
+    bytes32 public constant EXACTLY_ZERO = keccak256("Hourglass zero topic");
     /// @notice The number of seconds after an event's first start during which anyone may restart it. The window is
     /// limited because a restart gets the highest execution number, so consumers treat its result as the latest.
     uint64 public constant RESTART_WINDOW = 1 hours;
@@ -253,7 +256,8 @@ contract EventSchedule is ScheduleAccount {
         uint256 most = wanted.length > LOGGED_TOPICS ? wanted.length : LOGGED_TOPICS;
         if (topics.length < wanted.length || topics.length > most) return false;
         for (uint256 i = 0; i < wanted.length; ++i) {
-            if (wanted[i] != 0 && wanted[i] != topics[i]) return false;
+            bytes32 topic = wanted[i];
+            if (topic != 0 && topics[i] != (topic == EXACTLY_ZERO ? bytes32(0) : topic)) return false;
         }
         return true;
     }

@@ -65,6 +65,21 @@ contract EventSchedulesTest is Scheduling {
         vm.assertEq(owed, 0, "nothing is ever owed");
     }
 
+    function test_aFilterForZeroMatchesOnlyZero() external {
+        EventSchedule.Terms memory burns = eachTransfer();
+        burns.topics = new bytes32[](3);
+        (burns.topics[0], burns.topics[2]) = (TRANSFER, schedule.EXACTLY_ZERO());
+        schedule = _created(burns);
+        EventSchedule.Log memory log = transferOf(5, 0);
+        vm.expectRevert(EventSchedule.OtherEvent.selector);
+        schedule.start(log);
+        log.topics[2] = burns.topics[2];
+        vm.expectRevert(EventSchedule.OtherEvent.selector);
+        schedule.start(log);
+        log.topics[2] = 0;
+        vm.assertTrue(_startAs(aggregator, log) != 0, "a burn starts an execution");
+    }
+
     function test_otherEventsAndPausedSchedulesStartNothing() external {
         EventSchedule.Log memory other = transferOf(5, 0);
         other.topics[0] = keccak256("Approval(address,address,uint256)");

@@ -35,7 +35,7 @@ class Trigger:
         if is_phase_result_log(topics):
             creator, name, phase = topics[LOGGED_TOPIC_COUNT : LOGGED_TOPIC_COUNT + 3]
             return cls(workflow, "result", frozenset({(creator, name), (creator, name, phase)}))
-        filters = {(index, topic) for index, topic in enumerate(topics) if topic and any(topic)}
+        filters = {(index, topic) for index, topic in enumerate(topics) if topic is not None}
         return cls(workflow, "event", frozenset({emitter, *filters}))
 
     def resemblance(self, other: "Trigger") -> int:

@@ -22,6 +22,7 @@ from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import Schedule
 from hourglass.workflow.start_rules import MinimumAmountEvent
+from hourglass.workflow.topics import from_stored_filter
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,7 +219,7 @@ def single_rules(starts: WorkflowStartRules) -> Iterator[tuple[str, WorkflowStar
     for timing in starts.times:
         yield _describe_timing(timing), replace(none, times=(timing,))
     for event in starts.events:
-        topics = tuple(topic if any(topic) else None for topic in event.topics)
+        topics = from_stored_filter(event.topics)
         at_least = event.at_least if isinstance(event, MinimumAmountEvent) else 0
         label = f"for events of {event.emitter}, {describe_filter(topics, at_least)}"
         yield label, replace(none, events=(event,))
@@ -258,7 +259,7 @@ def _trigger_of(account: ScheduleAccount, rule: Rule) -> Trigger:
         return Trigger.of_timing(rule.workflow, rule.timing)
     results = (each.event(account.address, account.chain.state_machine) for each in rule.starts.results)
     event = rule.starts.events[0] if rule.starts.events else next(results)
-    return Trigger.of_event(rule.workflow, event.emitter, event.topics)
+    return Trigger.of_event(rule.workflow, event.emitter, from_stored_filter(event.topics))
 
 
 def _as_undeclared(old: OldSchedule, is_orphaned: bool) -> Undeclared:

@@ -65,6 +65,7 @@ from hourglass.workflow.starting_event import (
     AwaitedResult,
     ResultEvent,
 )
+from hourglass.workflow.topics import EXACTLY_ZERO, from_stored_filter
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 POLL_S = 0.5
@@ -196,7 +197,7 @@ class ScheduleCreator:
         not exist yet. Raises ConfigError or ChainError.
         """
         workflow = await self._latest_workflow()
-        await self._require_minimum_value_support(starts.events)
+        await self._require_filter_support(starts.events)
         await self.account.sender.finish_previous_run()
         existing = () if again else await self.reusable_schedules()
         planned = await self._plan_with_own_limits(workflow, starts, existing)
@@ -220,7 +221,7 @@ class ScheduleCreator:
 
     async def check(self, starts: WorkflowStartRules) -> None:
         """Raise ConfigError if `create` would refuse these schedules, whatever their funding."""
-        await self._require_minimum_value_support(starts.events)
+        await self._require_filter_support(starts.events)
         _require_allowed(await self._plan_schedules(starts, ()))
 
     async def _sponsor(
@@ -436,17 +437,25 @@ class ScheduleCreator:
                 )
                 return
 
-    async def _require_minimum_value_support(self, events: Sequence[ChainEvent]) -> None:
-        """Raise ConfigError if an event uses `at_least` and the deployed `Schedules` contract does not support it."""
-        if not any(isinstance(event, MinimumAmountEvent) for event in events):
-            return
-        schedules = self.account.schedules
+    async def _require_filter_support(self, events: Sequence[ChainEvent]) -> None:
+        """Raise ConfigError if the deployed `Schedules` contract would ignore a filter, or never match it."""
+        chain, address, factory = (
+            self.account.chain,
+            self.account.schedules.address,
+            load_contract("Schedules"),
+        )
+        feature = "`at_least`"
         try:
-            await self.account.chain.view(load_contract("Schedules"), schedules.address, "eventCount")
+            if any(isinstance(event, MinimumAmountEvent) for event in events):
+                await chain.view(factory, address, "eventCount")
+            if any(EXACTLY_ZERO in event.topics for event in events):
+                feature = "a filter for zero"
+                (implementation,) = await chain.view(factory, address, "eventSchedule")
+                await chain.view(load_contract("EventSchedule"), implementation, "EXACTLY_ZERO")
         except RevertedError as error:
             raise invalid_config_error(
-                f"The Schedules contract at {schedules.address} is from an older release and does not support "
-                "`at_least`: remove `schedules` from the network file, run `hourglass deploy schedules`, and add "
+                f"The Schedules contract at {address} is from an older release and does not support "
+                f"{feature}: remove `schedules` from the network file, run `hourglass deploy schedules`, and add "
                 "the setting that it prints."
             ) from error
 
@@ -483,7 +492,7 @@ class ScheduleCreator:
         self, wanted: ChainEvent | ResultEvent, known: Sequence[ScheduleOverview]
     ) -> Address | None:
         """Return the address of an existing schedule for the same event, or None."""
-        topics = tuple(topic if any(topic) else None for topic in wanted.topics)
+        topics = from_stored_filter(wanted.topics)
         at_least = wanted.at_least if isinstance(wanted, MinimumAmountEvent) else 0
         for overview in known:
             if overview.awaits is None or (overview.awaits.emitter, overview.awaits.topics) != (

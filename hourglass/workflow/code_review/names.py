@@ -10,6 +10,7 @@ import inspect
 import sys
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from types import FunctionType, ModuleType
 from typing import Any, get_type_hints
@@ -62,6 +63,8 @@ class NameResolver:
     """Local variables that are waiting to be resolved, each with its assigned expression. Only variables with exactly
     one assignment are included.
     """
+    _assignments: dict[str, ast.expr] = field(init=False)
+    """The expression of every local variable with exactly one assignment."""
 
     def __post_init__(self) -> None:
         stored = Counter(_assigned_names(self.node))
@@ -75,6 +78,7 @@ class NameResolver:
             )
             self._locals[argument.arg] = resolved
             self._pending_assignments.pop(argument.arg, None)
+        self._assignments = dict(self._pending_assignments)
 
     def resolve(self, expression: ast.AST) -> ResolvedName:
         """Resolve a name, an attribute access, or a call to a class or to a function with a return annotation."""
@@ -93,14 +97,28 @@ class NameResolver:
                 return self.resolve(awaited)
         return UNKNOWN
 
-    def resolve_constant(self, expression: ast.AST) -> object:
-        """Return the value of a literal or a global name, or NOTHING if it cannot be determined."""
-        match expression:
+    def resolve_constant(self, expression: ast.expr) -> object:
+        """Return the value of a literal, a nonlocal name or a module's attribute, or NOTHING if it is unknown."""
+        match self.follow_assignments(expression):
             case ast.Constant(value=value):
                 return value
+            case ast.Name(id=name) if name in self.function.__code__.co_freevars:
+                cells = self.function.__closure__ or ()
+                with suppress(ValueError):  # the variable has no value yet
+                    return cells[self.function.__code__.co_freevars.index(name)].cell_contents
             case ast.Name(id=name) if name not in self._locals:
                 return self.function.__globals__.get(name, NOTHING)
+            case ast.Attribute(value=ast.Name(id=owner), attr=name) if owner not in self._locals:
+                if isinstance(module := self.function.__globals__.get(owner), ModuleType):
+                    return vars(module).get(name, NOTHING)
         return NOTHING
+
+    def follow_assignments(self, expression: ast.expr) -> ast.expr:
+        """Return the expression that a local variable is assigned once, or any other expression unchanged."""
+        for _ in self._assignments:
+            if isinstance(expression, ast.Name):
+                expression = self._assignments.get(expression.id, expression)
+        return expression
 
     def is_defined(self, name: str) -> bool:
         """Return True if the name is defined as a local, closure variable, global or builtin."""

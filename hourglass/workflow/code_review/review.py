@@ -16,10 +16,13 @@ from typing import Any
 from hourglass.workflow.abi_signatures import parse_event_signature
 from hourglass.workflow.authored_phase import Phase, event_filters_of
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.code_review.address_keys import find_mixed_address_lookups
+from hourglass.workflow.code_review.contract_uses import find_contract_misuse
 from hourglass.workflow.code_review.dispatch import find_dispatched_functions
 from hourglass.workflow.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
 from hourglass.workflow.code_review.names import NameResolver, ResolvedName
 from hourglass.workflow.code_review.rules import (
+    ADDRESS_KEY,
     ENVIRONMENT,
     FAILS_IN_SANDBOX,
     INDEXED,
@@ -230,6 +233,10 @@ class _FunctionChecker:
                 (child, SET_ORDER) for child in find_order_dependent_sets(self.node, self.names)
             ]
         self.violations += [(child, NOT_AWAITED) for child in find_unawaited_calls(self.node, self.names)]
+        self.violations += find_contract_misuse(self.node, self.names)
+        self.violations += [
+            (child, ADDRESS_KEY) for child in find_mixed_address_lookups(self.node, self.names)
+        ]
 
     def _check_node(self, node: ast.AST, is_on_loop: bool) -> None:
         match node:

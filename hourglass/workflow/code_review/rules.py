@@ -78,6 +78,24 @@ INDEXED = CodeRule(
     "assumes that the event's first parameters are indexed, because none is marked",
     'write `indexed` after their types, as in "Paid(uint256,address indexed)"; if none is indexed, ignore this rule',
 )
+INVALID_CALL = CodeRule("abi", "always fails", "compare it with the contract's ABI")
+NEVER_MATCHES = CodeRule(
+    "filter",
+    "can never match",
+    "give one filter per indexed argument, or filter by name: `token.Transfer(to=vault)`",
+)
+UNDECODED = CodeRule(
+    "truth_value",
+    "has no return type, so it gives raw bytes that are true even for `false` and equal no number",
+    'add the return type, as in "paused()(bool)"',
+)
+TUPLE_AS_TRUTH = CodeRule("truth_value", "gives a tuple, which is always true", "test one of its values")
+NOT_READ = CodeRule("truth_value", "only describes a call", "write `await ctx.chain.read(…)` around the call")
+ADDRESS_KEY = CodeRule(
+    "address_key",
+    "misses an equal address, because bytes and strings in each letter case have different hashes",
+    "use a list, or `str(Address.parse(address))` for the keys and the lookup",
+)
 NOT_IN_AFTER = CodeRule(
     "not_in_after", "fails: the phase is not in this phase's `after`", "add it there, or read another result"
 )

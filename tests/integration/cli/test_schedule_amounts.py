@@ -1,4 +1,4 @@
-"""`hourglass schedule create` for events whose amount must reach a limit."""
+"""`hourglass schedule create` for events whose amount must reach a limit, or whose argument must be zero."""
 
 import asyncio
 import json
@@ -10,6 +10,7 @@ from released_schedules import deployed_beside
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
+from hourglass.chain.builds import Build
 from hourglass.chain.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
@@ -30,13 +31,13 @@ desk.on_event("0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", "Transfer(address,ad
 
 
 async def created(
-    chain: DevelopmentChain, deployed: Deployment, schedules: Address, folder: Path
+    chain: DevelopmentChain, deployed: Deployment, schedules: Address, folder: Path, code: str = DESK
 ) -> tuple[Result, Result]:
     """What registering the workflow and creating its schedule end with."""
     key, network, file = folder / "owner.key", folder / "network.yaml", folder / "desk.py"
     key.write_text(deployed.admin.secret.hex())
     key.chmod(0o600)
-    file.write_text(DESK)
+    file.write_text(code)
     where = {"rpc_url": chain.rpc_url, "chain_id": chain.chain_id}
     contracts = {"state_machine": str(deployed.state_machine), "schedules": str(schedules)}
     network.write_text(yaml.safe_dump({"chain": where | contracts, "key": {"file": str(key)}}))
@@ -67,3 +68,16 @@ async def test_a_contract_of_the_first_release_is_refused_with_the_remedy(
         _, refused = await created(chain, deployed, old, tmp_path)
         assert isinstance(refused.exception, ConfigError)
         assert "hourglass deploy schedules" in str(refused.exception)
+
+
+async def test_a_filter_for_zero_is_refused_on_a_released_contract_and_created_on_the_current_one(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    burns = DESK.replace("at_least=10**6", "None, bytes(20)")
+    async with shared_chain.as_deployed() as (chain, deployed):
+        old = await deployed_beside(chain, deployed.state_machine, Build("Schedules", "2766dd98"))
+        _, refused = await created(chain, deployed, old, tmp_path, burns)
+        assert "does not support a filter for zero" in str(refused.exception)
+        _, made = await created(chain, deployed, deployed.schedules, tmp_path, burns)
+        _, again = await created(chain, deployed, deployed.schedules, tmp_path, burns)
+        assert json.loads(made.stdout)[0]["schedule"] == json.loads(again.stdout)[0]["schedule"]

@@ -16,12 +16,14 @@ from vectors import load, raw
 from hourglass.chain.codec import load_contract
 from hourglass.errors import DefinitionError
 from hourglass.reasons import Reason
+from hourglass.testing.handlers import logged
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.trigger_conditions import (
     ChainEvent,
     Comparison,
     Condition,
     DynamicCondition,
+    FilteredEvent,
     MultiSig,
     Not,
     ResultCompare,
@@ -29,7 +31,7 @@ from hourglass.workflow.trigger_conditions import (
     TriggerError,
 )
 from hourglass.workflow.trigger_description import describe_condition
-from hourglass.workflow.trigger_encoding import MAX_CONDITION_BYTES, decode, encode
+from hourglass.workflow.trigger_encoding import MAX_CONDITION_BYTES, decode, encode, needs_code
 from hourglass.workflow.triggers import (
     all_of,
     always,
@@ -327,9 +329,12 @@ def test_an_event_is_found_by_its_signature_and_arguments() -> None:
 
 
 @pytest.mark.parametrize("zero", [0, bytes(32), address(0), "0x" + "00" * 20])
-def test_an_argument_of_zero_is_refused_since_it_would_match_any(zero: Any) -> None:
-    with pytest.raises(TriggerError, match="use None"):
-        chain_event(ALICE, TRANSFER, zero)
+def test_a_filter_for_zero_accepts_only_zero_and_is_never_stored_as_a_wildcard(zero: Any) -> None:
+    mints = chain_event(ALICE, TRANSFER, zero)
+    assert isinstance(mints, FilteredEvent)
+    assert needs_code(mints)
+    logs = [logged(ALICE, TRANSFER, sender, BOB, 1) for sender in (BOB, address(0))]
+    assert mints.find_first_accepted_event(logs) == 1
 
 
 @pytest.mark.parametrize("wrong", [b"short", "0xno", 2**256, -(2**255) - 1, 1.5])

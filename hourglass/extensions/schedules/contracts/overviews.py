@@ -22,6 +22,7 @@ from hourglass.extensions.schedules.contracts.event_names import describe_trigge
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import DAY_S, RecentSpending
+from hourglass.workflow.topics import from_stored_filter
 
 NEVER = 2**40 - 1
 MIN_START_GAS = 100_000
@@ -59,7 +60,7 @@ def decode_event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int)
     """Decode an event schedule's overview."""
     schedule, owner, terms, limits, spending, since, balance = fields
     creator, workflow, emitter, topics = terms
-    spent, wanted = decode_spending(spending), tuple(topic if any(topic) else None for topic in topics)
+    spent, wanted = decode_spending(spending), from_stored_filter(topics)
     return ScheduleOverview(
         schedule=schedule,
         owner=owner,

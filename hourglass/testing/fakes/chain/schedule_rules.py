@@ -26,6 +26,7 @@ from hourglass.testing.fakes.chain.schedule_state import (
     TimedScheduleState,
 )
 from hourglass.testing.fakes.chain.transitions import CallState
+from hourglass.workflow.abi_signatures import topics_match
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -41,6 +42,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.schedules import UNLIMITED_RUNS, Overlap
 from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, encode_event_payload
+from hourglass.workflow.topics import from_stored_filter
 
 REIMBURSED_GAS = 205_000
 """The gas that a schedule reimburses for one start, as measured on the real contracts."""
@@ -392,14 +394,13 @@ def overdue_phases(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...
 
 
 def _topics_match(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
-    """Return True if a log's topics match the filter. A zero topic in the filter matches any value.
+    """Return True if a log's topics match a schedule's stored filter.
 
     A log with too many topics does not match. Otherwise, a caller could submit the same log twice in different
     encodings.
     """
-    return len(topic_filter) <= len(topics) <= max(len(topic_filter), MAX_LOG_TOPICS) and all(
-        not any(expected) or expected == topic for expected, topic in zip(topic_filter, topics, strict=False)
-    )
+    is_canonical = len(topics) <= max(len(topic_filter), MAX_LOG_TOPICS)
+    return is_canonical and topics_match(topics, from_stored_filter(topic_filter))
 
 
 def _meets_minimum(at_least: int, data: bytes) -> bool:

@@ -33,6 +33,7 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules import DAY_S, Overlap, RecentSpending, Schedule
+from hourglass.workflow.topics import from_stored_filter
 
 
 @dataclass(slots=True)
@@ -166,7 +167,7 @@ def _build_overview(
             starts, awaits, next_at = times.schedule.when, None, times.next_at if record.limits.runs else None
         case EventScheduleState() as events:
             starts, next_at = describe_trigger(events.emitter, events.topics), None
-            topics = tuple(topic if any(topic) else None for topic in events.topics)
+            topics = from_stored_filter(events.topics)
             awaits = EventSchedule(
                 address, record.workflow, events.emitter, topics, events.since, events.at_least
             )

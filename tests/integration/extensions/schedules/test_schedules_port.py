@@ -535,6 +535,18 @@ async def test_smaller_amounts_start_nothing(scene: Scene) -> None:
     assert await scene.start(moved(made, 1_000)) is not None
 
 
+async def test_a_filter_for_zero_finds_and_starts_only_events_with_zero(scene: Scene) -> None:
+    emitter = await scene.world.log([MOVED, bytes(32)], b"")
+    burns = Workflow("w").on_event(emitter, "Moved(address indexed to)", "0x" + "00" * 20)
+    made = replace(await waiting_for(scene, emitter, (MOVED, *burns.topics[1:])), since=BlockNumber(0))
+    assert made.topics == (MOVED, bytes(32))
+    (burn,) = (await scene.schedules.scan_events((made,), None)).occurrences
+    assert burn.event is not None
+    other = replace(burn, event=replace(burn.event, topics=(MOVED, b"\x01" * 32)))
+    assert (await scene.refusal(other)).detail == "OtherEvent()"
+    assert await scene.start(burn) is not None
+
+
 async def test_a_log_has_one_form(scene: Scene) -> None:
     made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
     event = StartingEvent(made.emitter, b"\x07" * 32, 3, (MOVED, *[b"\x01" * 32] * 5), b"")

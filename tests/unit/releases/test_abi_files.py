@@ -1,0 +1,78 @@
+"""The ABI files of contract objects go into a bundle, or the build fails."""
+
+from pathlib import Path
+
+import pytest
+
+from hourglass.errors import DefinitionError, ReleaseError
+from hourglass.project.workflow_files import load_workflow
+from hourglass.releases.build import build_bundle
+from hourglass.releases.config import ReleaseConfig
+
+ABI = '{"abi": [{"type": "function", "name": "poke", "inputs": []}]}'
+WORKFLOW = """
+from hourglass import Context, Workflow, contract
+
+PATH = {path!r}
+target, keeper = contract("0x" + "70" * 20, abi={abi}), Workflow("keeper")
+
+
+@keeper.immediate(operator_set=1, threshold="66.67%", timeout=60, metadata=target.poke().data)
+async def poke(ctx: Context) -> bool:
+    return True
+"""
+
+
+def project(folder: Path, path: str, abi: str = "PATH", content: str = ABI) -> Path:
+    files = {"hourglass.yaml": "", "workflow.py": WORKFLOW.format(path=path, abi=abi), "out/Other.json": ABI}
+    for name, text in (files | {path: content}).items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(text.encode())
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("path", "content"),
+    [
+        ("abi/Target.json", ABI),
+        ("out/Target.sol/Target.json", ABI),
+        ("node_modules/@pool/core/Target.json", ABI),
+        ("contracts/ITarget.sol", "interface ITarget {\r\n    function poke() external;\r\n}"),
+    ],
+)
+def test_a_named_abi_file_is_bundled_from_any_folder_and_loads_there(
+    tmp_path: Path, path: str, content: str
+) -> None:
+    files = build_bundle(project(tmp_path / "author", path, content=content)).files
+    assert set(files) == {"hourglass.yaml", "workflow.py", path}
+    assert b"\r" not in files[path]
+    for name, data in files.items():
+        (tmp_path / "operator" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "operator" / name).write_bytes(data)
+    assert load_workflow(str(tmp_path / "operator/workflow.py")).phases[0].metadata == bytes.fromhex(
+        "18178358"
+    )
+
+
+@pytest.mark.parametrize(("abi", "exclude"), [("'out/' + 'Target.json'", ()), ("PATH", ("out/",))])
+def test_an_omitted_abi_file_fails_the_build_even_if_the_workflow_is_loaded_already(
+    tmp_path: Path, abi: str, exclude: tuple[str, ...]
+) -> None:
+    load_workflow(str(project(tmp_path, "out/Target.json", abi) / "workflow.py"))
+    with pytest.raises(ReleaseError, match=r"ABI file .out/Target\.json., which the bundle omits"):
+        build_bundle(tmp_path, config=ReleaseConfig(exclude=exclude))
+
+
+def test_a_deleted_abi_file_fails_the_next_build(tmp_path: Path) -> None:
+    build_bundle(project(tmp_path, "abi/Target.json"))
+    (tmp_path / "abi/Target.json").unlink()
+    with pytest.raises(DefinitionError, match="no such file"):
+        build_bundle(tmp_path)
+
+
+def test_an_abi_file_behind_a_link_that_leaves_the_project_is_not_published(tmp_path: Path) -> None:
+    (tmp_path / "author").mkdir()
+    (tmp_path / "elsewhere").mkdir()
+    (tmp_path / "author/node_modules").symlink_to(tmp_path / "elsewhere")
+    with pytest.raises(ReleaseError, match="leaves the project"):
+        build_bundle(project(tmp_path / "author", "node_modules/Target.json"))
