@@ -4,6 +4,7 @@ import ast
 import inspect
 import typing
 from collections.abc import Iterator
+from dataclasses import fields
 
 import hourglass
 from generators.docstrings import render_function
@@ -172,7 +173,8 @@ def _type_rows() -> Iterator[tuple[object, ...]]:
 
 
 def _named_params(value: type, types: tuple[str, ...]) -> Iterator[str]:
-    yield from (f"{kind} {name}" for kind, name in zip(types, value.__match_args__, strict=True))
+    names = (field.name for field in fields(value) if field.compare)
+    yield from (f"{kind} {name}" for kind, name in zip(types, names, strict=True))
 
 
 def _constructor_rows() -> Iterator[tuple[str, ...]]:

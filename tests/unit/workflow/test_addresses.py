@@ -54,7 +54,7 @@ def given_forms(raw: bytes) -> list[Any]:
         event.emitter,
         StartingEvent(identifiers.Address(raw), bytes(32), 0, (), b"").emitter,
         context.operator,
-        Transaction(bytes(32), identifiers.Address(raw)).sender,
+        Transaction(hash=bytes(32), sender=identifiers.Address(raw)).sender,
         context.result(token),
         contract(raw, "f()"),
         contract(raw, "f()").f().to,
