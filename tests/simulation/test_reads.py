@@ -7,7 +7,17 @@ from typing import Any
 import pytest
 from waiting import eventually, on_virtual_time
 
-from hourglass import ChainReadError, Context, ContractError, Workflow, always, at_time, chain_event, median
+from hourglass import (
+    ChainReadError,
+    Context,
+    ContractError,
+    Transaction,
+    Workflow,
+    always,
+    at_time,
+    chain_event,
+    median,
+)
 from hourglass.testing.fakes.chain.ledger import GENESIS_TIME
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
@@ -130,3 +140,30 @@ async def test_operators_read_at_the_new_start_block_after_a_reorg() -> None:
         assert view is not None
         assert (number, time) == (view.started_block, view.started_at) != (before.number, before.timestamp)
         assert len(at_work) > len(network.operators)
+
+
+@on_virtual_time
+async def test_memory_network_serves_earlier_blocks_accounts_and_transactions() -> None:
+    workflow, sent = Workflow("monitor", chains=[8453]), Transaction(hash=b"\x01" * 32, value=9)
+    mocks = {
+        TOKEN: lambda block: {"balance": block, "storage": {0: block}, "code": b"ab", "transactions": [sent]},
+        ALICE: {"nonce": 4, TRANSFER: [(ALICE, BOB, 3), (BOB, ALICE, 8)]},
+    }
+
+    @workflow.immediate(operator_set=1, threshold="66.67%", timeout=60)
+    async def inspect(ctx: Context) -> list[int]:
+        found = []
+        for chain in (ctx.chain, await ctx.chain.on(8453)):
+            before = await chain.ago(blocks=1)
+            assert (await before.header()).hash == (await chain.header()).parent_hash
+            found += [
+                await chain.balance(TOKEN) - int.from_bytes(await before.storage(TOKEN, 0)),
+                len(await chain.code(TOKEN)),
+                await chain.nonce(ALICE),
+                (await chain.transaction(sent.hash)).value,
+                len(await chain.events([TOKEN, ALICE], TRANSFER, [ALICE, BOB], from_block=0)),
+            ]
+        return found
+
+    async with memory_network(workflow, chain=mocks, chains={8453: mocks}) as network:
+        assert await network.result(await network.execute(), inspect) == [1, 2, 4, 9, 2] * 2

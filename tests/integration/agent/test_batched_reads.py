@@ -3,25 +3,44 @@
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
+import samples
+from faulty_endpoint import faulty_endpoint
 from shared_chain import SharedChain
+from system_tools import unavailable
 from waiting import TIMEOUT_S
 
 from agent.chain_reads import ChainReads
+from agent.host.client import Host, HostedRpc
+from agent.host.messages import HostSettings
+from agent.performers.port import PerformerCall
+from agent.performers.probe import probe_sandbox
+from agent.performers.python import PythonPerformer
 from agent.read_point import ReadBlock, ReadPoint
-from hourglass import Call, ChainReader, ContractError
+from agent.sandbox.confinement import Confinement
+from agent.sandbox.quota import Quota
+from hourglass import Call, ChainReader, ChainReadError, ContractError
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ConnectionConfig
+from hourglass.chain.endpoints.archive import ArchiveFallback
+from hourglass.chain.endpoints.opening import open_endpoints
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.evm_code import loop, op, push, when
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.loop_time import loop_time
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, Attempt, ChainTime, PhaseIndex, Tick
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.value_codecs import INT
 
 ORIGIN, EXTCODESIZE, SLOAD, SSTORE, TLOAD, TSTORE, INVALID = (
     bytes([n]) for n in b"\x32\x3b\x54\x55\x5c\x5d\xfe"
@@ -154,3 +173,99 @@ async def test_2000_positions_take_at_most_20_requests(shared_chain: SharedChain
         assert found.pop(7)[1] == bytes.fromhex("12345678") + bytes(32)
         assert found == [(3 * number).to_bytes(32) for number in range(2_000) if number != 7]
         assert provider.asked.total() <= 20
+
+
+async def test_quorum_of_endpoints_checks_a_batch_despite_different_gas_caps(
+    shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("agent.chain_reads.RETRY_TIMEOUT_S", 0)
+    async with deployed(shared_chain, POSITIONS) as (chain, (pool,)), AsyncExitStack() as stack:
+        honest, other = [await stack.enter_async_context(faulty_endpoint(chain.rpc.url)) for _ in range(2)]
+        config = ConnectionConfig(
+            rpc_url=other.url, fallback_rpc_urls=(honest.url,), quorum=2, chain_id=chain.chain_id
+        )
+        endpoints = await open_endpoints(config, stack)
+        assert isinstance(endpoints, EndpointPool)
+        capped = Provider(endpoints.members[0].rpc, gas_cap=GAS_CAP)
+        endpoints.members = replace(endpoints.members[0], rpc=capped), endpoints.members[1]
+        batched, calls = await reader(chain, endpoints), [Call(pool, n.to_bytes(32)) for n in range(8, 508)]
+        assert await asyncio.gather(*map(batched.read, calls)) == [
+            (3 * n).to_bytes(32) for n in range(8, 508)
+        ]
+        assert honest.asked["eth_call"] <= 10
+        other.lies = {f"{3 * 100:064x}": f"{1:064x}"}
+        batched = await reader(chain, endpoints)
+        found = await asyncio.gather(*map(batched.read, calls[90:95]), return_exceptions=True)
+        assert isinstance(disputed := found.pop(2), ChainReadError)
+        assert disputed.reason is Reason.ENDPOINTS_DISAGREE
+        assert found == [(3 * number).to_bytes(32) for number in (98, 99, 101, 102)]
+
+
+async def test_batch_goes_to_the_archive_if_the_state_is_pruned(shared_chain: SharedChain) -> None:
+    class Pruned(Provider):
+        async def request(self, method: str, *parameters: Any) -> Any:
+            if method == "eth_call":
+                raise RpcRefusedError({"code": -32000, "message": "missing trie node"})
+            return await super().request(method, *parameters)
+
+    async with deployed(shared_chain, POSITIONS) as (chain, (pool,)):
+        batched = await reader(chain, ArchiveFallback(Pruned(chain.rpc), archive := Provider(chain.rpc)))
+        assert (
+            await asyncio.gather(*[batched.read(Call(pool, bytes(32))) for _ in range(9)]) == [bytes(32)] * 9
+        )
+        assert archive.asked["eth_call"] == 2
+
+
+LIQUIDATOR = """
+import asyncio
+from hourglass import Call, Context, ContractError, Workflow
+
+liquidator = Workflow("liquidator")
+
+@liquidator.immediate(operator_set=1, threshold="66.67%", timeout=60)
+async def total(ctx: Context) -> int:
+    async def debt(position: int) -> int:
+        try:
+            return int.from_bytes(await ctx.chain.read(Call(ctx.payload, position.to_bytes(32))))
+        except ContractError as error:
+            return -len(error.data)
+
+    return sum(await asyncio.gather(*map(debt, range(2_000))))
+"""
+
+
+async def test_release_reads_2000_positions_within_its_default_limits(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    try:
+        await probe_sandbox()
+    except ConfigError as error:
+        unavailable(f"needs the sandbox: {error.detail}")
+    (folder := tmp_path / "releases" / "code").mkdir(parents=True)
+    (folder / "workflow.py").write_text(LIQUIDATOR)
+    confinement = Confinement((folder,), (), quota := Quota(), (folder.parent,), folder)
+    async with deployed(shared_chain, POSITIONS) as (chain, (pool,)), AsyncExitStack() as stack:
+        endpoint = await stack.enter_async_context(faulty_endpoint(chain.rpc.url))
+        settings = HostSettings(
+            chain=ConnectionConfig(rpc_url=endpoint.url, chain_id=chain.chain_id),
+            chain_reads_per_second=quota.limits.chain_reads_per_second,
+        )
+        host = await stack.enter_async_context(aclosing(Host(settings, account=quota)))
+        performer = await stack.enter_async_context(
+            PythonPerformer.start(["workflow.py"], {}, confinement=confinement, release=bytes(32))
+        )
+        head = await chain.head()
+        creator = replace(chain, rpc=HostedRpc(endpoint.url, lambda: host))
+        reads = ChainReads(
+            ReadPoint(creator, ReadBlock(head.number, head.timestamp)), loop_time() + TIMEOUT_S
+        )
+        work = PerformerCall(
+            *performer.definition_hashes,
+            *(samples.EXECUTION, PhaseIndex(0), "total", PhaseType.IMMEDIATE, b"", Attempt(1), Tick(0)),
+            *(bytes(pool), (), None, samples.OPERATORS[0], ChainTime(0)),
+            chain=ChainReader(head.number, head.timestamp, reads),
+        )
+        t0 = loop_time()
+        assert INT.decode(await performer.perform(work, TIMEOUT_S)) == 3 * (sum(range(2_000)) - 7) - 36
+        print("TIME", loop_time() - t0, endpoint.asked)
+        assert endpoint.asked.total() <= 20

@@ -20,12 +20,14 @@ from hourglass import any_of, at_block, call_returns_true
 from hourglass.chain.calls import SetPaused
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.common.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import ChainUnderTest
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError
 from hourglass.workflow.identifiers import BlockNumber
 
-PAID = "Paid(uint256)"
+PAID, INDEXED = "Paid(uint256)", "Paid(bytes32 indexed)"
+PAID_TOPIC = keccak(b"Paid(bytes32)")
 Read = Callable[..., ChainReader]
 
 
@@ -174,3 +176,62 @@ async def test_a_view_condition_finds_the_block_in_which_the_call_became_true(
             calls = await ViewCalls.read(world.chain, condition, BlockNumber(block), ())
             assert calls is not None
             assert await calls.resolved(start.block) == any_of(since, NEVER)
+
+
+@pytest.mark.parametrize("quorum", [1, 2])
+async def test_accounts_headers_and_transactions_are_read_as_of_each_block(reading, quorum: int) -> None:
+    async with reading(quorum) as (world, _, at):
+        sender, start = world.admin.address, await now(world)
+        await world.advance(30)
+        first, second = [await world.log([PAID_TOPIC, bytes([n]) * 32], b"") for n in (1, 2)]
+        await world.chain.rpc.request("anvil_setStorageAt", str(second), "0x3", f"0x{7:064x}")
+        await world.advance(30)
+        chain = at(await now(world))
+        before = await chain.ago(blocks=chain.block - start.block)
+        assert (before.block, before.time) == (start.block, start.time)
+        assert (await chain.ago(f"{chain.time - start.time}s")).block == start.block
+        assert (await chain.storage(second, 3), await before.storage(second, 3)) == (
+            (7).to_bytes(32),
+            bytes(32),
+        )
+        assert await before.code(world.chain.state_machine) == await world.chain.code(
+            world.chain.state_machine
+        )
+        assert await chain.code(sender) == b""
+        assert await chain.nonce(sender) == await world.chain.mined_nonce(sender)
+        header, raw = (
+            await chain.header(),
+            await world.chain.rpc.request("eth_getBlockByNumber", "latest", False),
+        )
+        assert (f"0x{header.hash.hex()}", hex(header.base_fee)) == (raw["hash"], raw["baseFeePerGas"])
+        assert header.parent_hash == (await chain.header(chain.block - 1)).hash
+
+        either = [b"\x01" * 32, b"\x02" * 32]
+        events = await chain.events([first, second], INDEXED, either, from_block=start.block)
+        assert [event.args() for event in events] == [(value,) for value in either]
+        assert (
+            await chain.events([first, second], INDEXED, from_block=0, to_block=events[0].block) == events[:1]
+        )
+        assert await chain.events([first, second], INDEXED, [bytes(32), either[1]], since=9) == events[1:]
+        sent = await chain.transaction(events[1].transaction_hash)
+        assert (sent.block, sent.succeeded, sent.events) == (events[1].block, True, events[1:])
+        assert await chain.nonce(sent.sender) > await before.nonce(sent.sender)
+        for reader, tx_hash in ((before, sent.hash), (chain, b"\x01" * 32)):
+            with pytest.raises(ChainReadError, match="no transaction"):
+                await reader.transaction(tx_hash)
+
+
+async def test_header_is_free_and_stays_that_of_the_reads_after_a_reorg(reading) -> None:
+    async with reading() as (world, endpoint, at):
+        await world.mine()
+        await world.mine()
+        chain, head = at(await now(world)), await world.chain.head()
+        await chain.balance(world.admin.address)
+        await world.reorg(2)
+        asked = endpoint.asked.total()
+        assert {(await chain.header()).hash for _ in range(MAX_READS + 1)} == {head.hash}
+        assert endpoint.asked.total() == asked
+        for read in (chain.ago(blocks=1), chain.header(head.number - 1)):
+            with pytest.raises(ChainReadError) as error:
+                await read
+            assert error.value.reason is Reason.BLOCK_REPLACED

@@ -1,19 +1,25 @@
 """`ctx.chain` in a handler's process, which forwards its reads to the agent."""
 
+import asyncio
+import pickle
+from collections import Counter
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
 import pytest
+from waiting import eventually
 
-from hourglass import Call, ChainReader, ChainReadError, Context, ContractError, Workflow
+from hourglass import Call, ChainReader, ChainReadError, Context, ContractError, Transaction, Workflow
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
-from hourglass.testing.handlers import context_for
+from hourglass.runtime.request_queue import RequestQueue
+from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow.abi_signatures import parse_function_signature
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, BlockNumber
 
 POOL, BASE = Address(b"\x70" * 20), 8453
-DEBT = "debt(uint256)(uint256)"
+DEBT, LENT = "debt(uint256)(uint256)", "Lent(uint256 indexed,uint256)"
 
 
 @Workflow("reads", chains=[BASE]).immediate(operator_set=1, threshold="66.67%", timeout=60)
@@ -57,3 +63,139 @@ async def test_every_reader_has_the_header_of_its_block() -> None:
     for reader in (chain, await chain.on(BASE)):
         header = await reader.header()
         assert (header.number, header.time, len(header.hash)) == (7, 1_790_000_000, 32)
+
+
+def counted(source: Any) -> tuple[ChainReader, list[str]]:
+    """Return a remote reader of a source, and the list of its requests' names."""
+    sent: list[str] = []
+
+    async def send(request: list[Any]) -> dict[str, Any]:
+        sent.append(" ".join(str(item) for item in request if isinstance(item, str)))
+        return await serve_chain_read(source.source, request, open_chain=source.open_chain)
+
+    transport = RemoteChainSource(send)
+    return ChainReader(source.block, source.time, transport, [], transport.open_chain), sent
+
+
+async def test_concurrent_calls_share_messages_on_every_chain_and_block() -> None:
+    mocks = {POOL: {DEBT: lambda position: 10 // position}}
+    chain, sent = counted(context_for(phase, chain=mocks, chains={BASE: mocks}).chain)
+    before = await chain.ago(blocks=1)
+    for reader, chain_id in ((chain, None), (chain, BASE), (before, None)):
+        reads = (reader.read(debt(position, chain_id)) for position in range(1_500))
+        reverted, *found = await asyncio.gather(*reads, return_exceptions=True)
+        assert isinstance(reverted, ContractError)
+        assert found == [10 // position for position in range(1, 1_500)]
+    assert Counter(sent) == {"at header": 1, "calls": 2, "on": 2, "on calls": 2, "at calls": 2}
+
+
+async def test_cancelled_call_leaves_its_group_running_and_the_last_one_ends_it() -> None:
+    responses: list[asyncio.Future[list[int]]] = []
+
+    async def send(_requests: list[int]) -> list[int]:
+        responses.append(asyncio.Future())
+        return await responses[-1]
+
+    queue = RequestQueue(send, max_size=2)
+    first, second, third = (asyncio.create_task(queue.submit(number)) for number in range(3))
+    await eventually(lambda: len(responses) == 2)
+    first.cancel()
+    third.cancel()
+    await eventually(responses[1].cancelled)
+    responses[0].set_result([10, 11])
+    assert await second == 11
+
+
+async def test_earlier_block_has_its_own_state_number_and_time() -> None:
+    vault = {POOL: lambda block: {"balance": block, DEBT: -block % 7, "storage": {3: block}, "nonce": block}}
+    chain = remote(chain=vault, block=1_000, time=50_000)
+    for before, blocks in (
+        (await chain.ago(blocks=1), 1),
+        (await chain.ago("1m"), 5),
+        (await chain.ago("61s"), 6),
+        (await (await chain.ago(blocks=60)).ago(blocks=4), 64),
+    ):
+        number = 1_000 - blocks
+        assert (before.block, before.time) == (number, 50_000 - 12 * blocks)
+        assert await before.header() == await chain.header(number)
+        assert (await before.balance(POOL), await before.nonce(POOL)) == (number, number)
+        assert (
+            await before.storage(POOL, 3) == await before.storage(POOL, f"0x{3:064x}") == number.to_bytes(32)
+        )
+        assert await before.read(debt(0)) == -number % 7
+
+
+async def test_earlier_block_beyond_the_limit_or_on_another_chain_is_refused() -> None:
+    chain = remote(chains={BASE: {}}, block=1_000, time=50_000)
+    before = await chain.ago(blocks=64)
+    for too_old in (chain.ago(blocks=65), chain.ago("13m"), before.ago(blocks=1)):
+        with pytest.raises(ChainReadError, match="the limit is 64 blocks or 720 s"):
+            await too_old
+    assert len(chain.failures) == 3
+    with pytest.raises(ValueError, match=r"ctx.chain.on\(8453\)"):
+        await before.read(debt(0, BASE))
+
+
+@pytest.mark.parametrize(
+    ("read", "problem"),
+    [
+        (lambda chain: chain.ago(5), r"ago\(blocks=5\)"),
+        (lambda chain: chain.ago(blocks=-1), "at least 0"),
+        (lambda chain: chain.ago(blocks=11), "no block 11 blocks before block 10"),
+        (lambda chain: chain.header(11), "from 0 to the reader's block 10"),
+        (lambda chain: chain.storage(POOL, -1), "a storage slot"),
+        (lambda chain: chain.transaction("0x12"), "a transaction hash"),
+        (lambda chain: chain.events(POOL, LENT, since=1, from_block=1), "only one"),
+        (lambda chain: chain.events(POOL, LENT, since=1, to_block=1), "needs `from_block`"),
+        (lambda chain: chain.events(POOL, LENT, from_block=5, to_block=4), "at least 5"),
+        (lambda chain: chain.events(POOL, LENT, [1, None], since=1), "must not contain None"),
+        (lambda chain: chain.events(POOL, LENT, list(range(101)), since=1), "100 contracts or values"),
+    ],
+)
+async def test_invalid_argument_is_named(read: Any, problem: str) -> None:
+    with pytest.raises(ValueError, match=problem):
+        await read(remote(chain={}, block=10))
+
+
+async def test_events_match_any_listed_contract_and_value_in_a_range() -> None:
+    other = Address(b"\x71" * 20)
+    mocks = {POOL: {LENT: {5: [(0, 50), (1, 51)], 9: [(2, 90)]}}, other: {LENT: {7: [(0, 70)]}}}
+    chain = remote(chain=mocks, block=10)
+
+    async def amounts(*arguments: Any, **span: int) -> list[int]:
+        return [event.args()[1] for event in await chain.events(arguments[0], LENT, *arguments[1:], **span)]
+
+    assert await amounts([POOL, other, POOL], from_block=0) == [50, 51, 70, 90]
+    assert await amounts({POOL, other}, [0, 2], from_block=0, to_block=99) == [50, 70, 90]
+    assert await amounts([POOL, other], from_block=6, to_block=8) == [70]
+    assert await amounts(POOL, since=2) == [90]
+    assert await amounts([], since=10) == await amounts(POOL, [], since=10) == []
+    assert await amounts(POOL, from_block=11) == []
+
+
+async def test_fixed_range_costs_a_read_for_every_500000_blocks() -> None:
+    assert await remote(chain={}, block=50_000_000).events(POOL, LENT, from_block=1) == ()
+    with pytest.raises(ChainReadError, match="100 chain reads"):
+        await remote(chain={}, block=50_000_000).events(POOL, LENT, from_block=0)
+
+
+async def test_later_or_unknown_transaction_is_never_a_result() -> None:
+    sent = Transaction(hash=b"\x01" * 32, to=POOL, value=2**200, block=BlockNumber(10))
+    chain = remote(chain={POOL: {"transactions": [sent]}}, block=10)
+    assert await chain.transaction(sent.hash) == replace(sent, block_hash=(await chain.header()).hash)
+    for reader, tx_hash in ((await chain.ago(blocks=1), sent.hash), (chain, bytes(32))):
+        with pytest.raises(ChainReadError, match="no transaction"):
+            await reader.transaction(tx_hash)
+    assert len(chain.failures) == 2
+
+
+def test_starting_event_keeps_its_position_in_another_process() -> None:
+    context = context_for(phase, event=logged(POOL, LENT, 1, 5), block=7, time=84)
+    copy = pickle.loads(
+        pickle.dumps(Context(*[getattr(context, name) for name in Context.__match_args__[:10]]))
+    )
+    with pytest.raises(ChainReadError):
+        _ = copy.event.block
+    placed = replace(copy, _event_position=context._event_position)
+    assert pickle.loads(pickle.dumps(placed)).event.log == context.event.log
+    assert (context.event.block, context.event.time, context.event.args(LENT)) == (7, 84, (1, 5))

@@ -778,3 +778,10 @@ async def test_an_aggregator_leaves_an_execution_that_the_owner_cancelled(scene:
         await sent(scene, occurrence.schedule, encode_restart(early), THIRD_PARTY)
     again = await sent(scene, occurrence.schedule, encode_restart(early), scene.world.admin)
     assert await rejection(scene, again, occurrence) is None
+
+
+async def test_12_events_of_one_transaction_start_12_overlapping_executions(scene: Scene) -> None:
+    made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
+    events = [StartingEvent(made.emitter, b"\x07" * 32, index, (MOVED,), b"") for index in range(12)]
+    started = {await scene.start(Occurrence(made.address, made.since, event)) for event in events}
+    assert len(started - {None}) == 12

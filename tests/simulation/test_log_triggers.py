@@ -1,0 +1,66 @@
+"""Log-triggered upkeeps on production nodes: every event starts an execution, whose handler gets the whole log."""
+
+import asyncio
+from dataclasses import replace
+
+from simulation.keeper_network import POOL, QUORUM, Run, simulate
+
+from hourglass import Context, Workflow
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.testing.contract_answers import build_mock_contracts
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
+from hourglass.testing.handlers import logged
+from hourglass.workflow import abi
+from hourglass.workflow.starting_event import decode_event_payload
+
+PLACED, BURST = "Placed(uint256 indexed)", 12
+LOG = "(uint256,uint256,bytes32,uint256,bytes32,address,bytes32[],bytes)"
+CHECK_LOG = f"checkLog({LOG},bytes)(bool,bytes)"
+
+
+def test_each_of_12_events_in_one_transaction_is_checked_with_its_whole_log() -> None:
+    upkeep, expected = Workflow("upkeep"), []
+
+    @upkeep.immediate(**QUORUM, timeout="5m")
+    async def check(ctx: Context) -> bytes:
+        if not ctx.payload:  # the execution that the test network starts
+            return b""
+        _, perform_data = await ctx.chain.call(POOL, CHECK_LOG, ctx.event.log, b"")
+        return bytes(perform_data)
+
+    async def script(run: Run) -> None:
+        ledger, admin = run.network.ledger, run.network.admin
+        ledger.contracts = build_mock_contracts(
+            {POOL: {CHECK_LOG: lambda log, _: (True, abi.encode([LOG], [log]))}}
+        )
+        terms = upkeep.on_event(POOL, PLACED), SpendingLimits(2**63, 2**63), 2**63
+        ledger.send(build_create_for_events_call(SCHEDULES, admin.address, upkeep.name, *terms), admin)
+        await asyncio.sleep(50)
+        ledger.emit_log(POOL, [bytes(32)])
+        (other,), header = ledger.latest_block.logs, ledger.head
+        # An earlier transaction's log makes the index in the block differ from the index in the transaction.
+        logs = [
+            replace(
+                other, topics=logged(POOL, PLACED, order).topics, tx_hash=b"\x01" * 32, log_index=1 + order
+            )
+            for order in range(BURST)
+        ]
+        ledger._blocks[-1] = replace(ledger.latest_block, logs=(other, *logs))
+        for log in logs:
+            fields = (
+                log.log_index,
+                header.timestamp,
+                log.tx_hash,
+                header.number,
+                header.hash,
+                POOL,
+                log.topics,
+                b"",
+            )
+            expected.append(abi.encode([LOG], [fields]))
+
+    run = simulate(upkeep, 180, script)
+    started = [each for each in run.executions if decode_event_payload(each.payload) is not None]
+    assert sorted(each.phase(check.index).completed.result for each in started) == expected
+    assert len(expected) == BURST
