@@ -82,6 +82,7 @@ nav:
           - developers/start-a-project.md
           - developers/keepers.md
           - developers/write-a-service.md
+          - developers/read-the-chain.md
           - developers/schedules.md
           - developers/pay-for-gas.md
       - Phases:

@@ -717,7 +717,7 @@ class Reason(Enum):
     TOO_MANY_READS = (
         "too_many_reads", Fault.AUTHOR,
         "The handler exceeded its limit on chain reads.",
-        "The handler exceeded a limit on reads, bytes or blocks. See docs/developers/write-a-workflow.md.",
+        "The handler exceeded a limit on reads, bytes or blocks. See docs/reference/handlers.md.",
         "Read less, spread the reads over several phases, or aggregate the data in one contract call.",
     )
     PERFORMER_CRASHED = (

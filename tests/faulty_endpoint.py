@@ -112,8 +112,8 @@ class FaultyEndpoint:
         if self.swallows and asked["method"] == "eth_sendRawTransaction":
             return self._said(asked, result="0x" + "00" * 32)
         if asked["method"] == "eth_call":
-            call, block = asked["params"]
-            asked["params"] = [call, self.earlier.pop(call["data"][:10], block)]
+            call, block, *override = asked["params"]
+            asked["params"] = [call, self.earlier.pop(call["data"][:10], block), *override]
         lags = self.lag and not (self.takes_turns and self.asked.total() % 2)
         if lags and (hidden := await self._as_lagging(asked)) is not None:
             return self._said(asked, **hidden)

@@ -32,7 +32,7 @@ class HandlerReads:
         if count == 0:
             return [None]
         # Most endpoints lower the gas to their cap, but some reject it. With different caps, the endpoints of a quorum
-        # also stop after different calls.
+        # also stop after different calls. A gateway may fail on a request that is large or slow.
         for gas in (MAX_SIMULATION_GAS, GAS_CAP):
             try:
                 runs = await gather_or_cancel(
@@ -43,7 +43,7 @@ class HandlerReads:
                     raise self.calls.translate_error("eth_call", error) from error
                 continue
             except ChainError as error:
-                if error.reason is not Reason.ENDPOINTS_DISAGREE:
+                if error.reason not in (Reason.ENDPOINTS_DISAGREE, Reason.CHAIN_UNREACHABLE):
                     raise
                 continue
             with suppress(ValueError):

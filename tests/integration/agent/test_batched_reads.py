@@ -35,7 +35,7 @@ from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.evm_code import loop, op, push, when
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.loop_time import loop_time
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, PhaseIndex, Tick
@@ -106,6 +106,8 @@ class Provider:
             return await self.rpc.request(method, *parameters)
         call, block, *override = parameters
         gas = int(call["gas"], 16)
+        if override and self.overrides == "fails":
+            raise ChainError(Reason.CHAIN_UNREACHABLE, "HTTP 413")
         if (override and self.overrides == "rejects") or (gas > self.gas_cap and self.above_cap == "rejects"):
             raise RpcRefusedError({"code": -32602, "message": "invalid params"})
         call |= {"gas": hex(min(gas, self.gas_cap))}
@@ -150,6 +152,7 @@ async def test_batched_calls_equal_single_calls_on_every_kind_of_endpoint(shared
             (Provider(chain.rpc, gas_cap=GAS_CAP, above_cap="rejects"), True),
             (Provider(chain.rpc, overrides="rejects"), False),
             (Provider(chain.rpc, overrides="ignores"), False),
+            (Provider(chain.rpc, overrides="fails"), False),
         ):
             batched = await reader(chain, provider)
             assert await asyncio.gather(*(outcome(batched, call) for call in calls)) == expected
@@ -265,7 +268,5 @@ async def test_release_reads_2000_positions_within_its_default_limits(
             *(bytes(pool), (), None, samples.OPERATORS[0], ChainTime(0)),
             chain=ChainReader(head.number, head.timestamp, reads),
         )
-        t0 = loop_time()
         assert INT.decode(await performer.perform(work, TIMEOUT_S)) == 3 * (sum(range(2_000)) - 7) - 36
-        print("TIME", loop_time() - t0, endpoint.asked)
         assert endpoint.asked.total() <= 20
