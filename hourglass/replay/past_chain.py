@@ -3,6 +3,7 @@
 Recordings do not include the state of other contracts, so the RPC endpoint must still have the state of that block.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from agent.checks import Identity
@@ -38,8 +39,10 @@ class HistoricalChain:
         The copy gets the data that the phase waited for, and the block at which the handler reads the chain. A
         recording stores only timestamps, so the block numbers are looked up on the chain.
         """
-        event = decode_event_payload(code.request.payload)
-        found = None if event is None else await locate_starting_event(self.chain, event)
+        event, found = decode_event_payload(code.request.payload), None
+        # An endpoint may have pruned the event's receipt. Only a handler that reads its position then fails.
+        with suppress(ChainError):
+            found = None if event is None else await locate_starting_event(self.chain, event)
         snapshot = replace(code.snapshot, event_position=None if found is None else found[1])
         code = replace(code, snapshot=snapshot, other_chains=self.others)
         evidence, phase = code.snapshot, code.snapshot.phase

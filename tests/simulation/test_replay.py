@@ -1,5 +1,6 @@
 """What ran on the in-memory network is recorded, becomes a file, and replays to the bit."""
 
+import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
@@ -254,6 +255,26 @@ async def test_a_long_event_is_read_again_from_the_chain_of_which_the_recording_
     assert offline.verdict is ReplayVerdict.GAP
     assert "only the hash of the event" in offline.now
     assert "--network" in offline.now
+
+
+@on_virtual_time
+async def test_a_starting_events_block_and_batched_reads_are_read_again_from_the_chain() -> None:
+    workflow, pool = Workflow("reader"), Address(b"\x70" * 20)
+
+    @workflow.immediate(operator_set=1, threshold="66.67%", timeout=60)
+    async def total(ctx: Context) -> list[int]:
+        found = [ctx.event.block, ctx.event.time, ctx.event.block_hash[0]]
+        debts = await asyncio.gather(*(ctx.chain.call(pool, "debt(uint8)(uint8)", n) for n in range(120)))
+        return [*found, sum(debts), (await ctx.chain.header()).hash[0]]
+
+    async with memory_network(workflow, chain={pool: {"debt(uint8)(uint8)": 2}}) as network:
+        execution = await network.execute_on(pool, "Placed(uint256)", 5)
+        await network.ended(execution)
+        recording = await record(network.chain, MemoryBus(network.hub), execution)
+        past = HistoricalChain(network.chain)
+        (again,) = await rerun(recording, workflow, running(workflow, recording, past))
+        (offline,) = await rerun(recording, workflow, running(workflow, recording))
+    assert (again.verdict, offline.verdict) == (ReplayVerdict.EXACT, ReplayVerdict.GAP)
 
 
 def ticker(pick: Callable[[Iterable[int]], int], **options: Any) -> Workflow:

@@ -1,6 +1,7 @@
 """Handlers in a process of their own read the chain through their agent."""
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,9 +15,10 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.stub_chain import StubChain
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError
+from hourglass.workflow.chain_reads import CallResult, ChainReader, ChainReadError
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.starting_event import EventPosition, StartingEvent, encode_event_payload
 from hourglass.workflow.value_codecs import INT, INTS
 
 TOKEN, DOWN = "0x" + "70" * 20, Address(b"\xdd" * 20)
@@ -52,12 +54,25 @@ async def observes(ctx: Context) -> int:
 @wf.immediate(**common)
 async def waits(ctx: Context) -> int:
     return await ctx.chain.balance("0x" + "00" * 20)
+
+@wf.immediate(**common)
+async def batches(ctx: Context) -> int:
+    calls = [ctx.chain.call(to, "double(uint256)(uint256)", 1) for to in [TOKEN] * 5 + [DOWN]]
+    return (await asyncio.gather(*calls, return_exceptions=True))[0]
+
+@wf.immediate(**common)
+async def locates(ctx: Context) -> list[int]:
+    return [ctx.event.block, ctx.event.block_hash[0], ctx.event.time, ctx.event.log_index]
 """
-PHASES = "reads", "agrees", "observes", "waits"
+PHASES = "reads", "agrees", "observes", "waits", "batches", "locates"
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint(StubChain):
+    async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
+        results, refused = await StubChain.call_many(self, calls), ChainReadError(Reason.ENDPOINT_REFUSED)
+        return [refused if to == DOWN else result for (to, _), result in zip(calls, results, strict=True)]
+
     async def balance(self, account: Address) -> int:
         if account == DOWN:
             raise ChainReadError(Reason.CHAIN_UNREACHABLE, "down")
@@ -92,7 +107,8 @@ async def test_handlers_read_concurrently_and_a_failed_read_yields_no_result(tmp
                 phase_name=phase,
                 phase_type=PhaseType.IMMEDIATE,
                 metadata=b"",
-                payload=b"",
+                payload=encode_event_payload(StartingEvent(DOWN, bytes(32), 0, (), b"")),
+                event_position=EventPosition(BlockNumber(5), b"\x06" * 32, ChainTime(7), 8),
                 results=(),
                 trigger_data=None,
                 operator=samples.OPERATORS[0],
@@ -106,6 +122,10 @@ async def test_handlers_read_concurrently_and_a_failed_read_yields_no_result(tmp
         with pytest.raises(HandlerError) as failed:
             await perform("agrees")
         assert failed.value.reason is Reason.CHAIN_UNREACHABLE
+        with pytest.raises(HandlerError) as failed:
+            await perform("batches")
+        assert failed.value.reason is Reason.ENDPOINT_REFUSED
+        assert INTS.decode(await perform("locates")) == [5, 6, 7, 8]
         with pytest.raises(HandlerError) as late:
             await perform("waits", timeout_s=0.3)
         assert late.value.reason is Reason.HANDLER_TIMED_OUT

@@ -3,7 +3,7 @@
 import asyncio
 import pickle
 from collections import Counter
-from dataclasses import replace
+from dataclasses import fields, replace
 from functools import partial
 from typing import Any
 
@@ -183,6 +183,7 @@ async def test_later_or_unknown_transaction_is_never_a_result() -> None:
     sent = Transaction(hash=b"\x01" * 32, to=POOL, value=2**200, block=BlockNumber(10))
     chain = remote(chain={POOL: {"transactions": [sent]}}, block=10)
     assert await chain.transaction(sent.hash) == replace(sent, block_hash=(await chain.header()).hash)
+    assert (await chain.transaction(sent.hash)).to == str(POOL).lower()
     for reader, tx_hash in ((await chain.ago(blocks=1), sent.hash), (chain, bytes(32))):
         with pytest.raises(ChainReadError, match="no transaction"):
             await reader.transaction(tx_hash)
@@ -190,12 +191,7 @@ async def test_later_or_unknown_transaction_is_never_a_result() -> None:
 
 
 def test_starting_event_keeps_its_position_in_another_process() -> None:
-    context = context_for(phase, event=logged(POOL, LENT, 1, 5), block=7, time=84)
-    copy = pickle.loads(
-        pickle.dumps(Context(*[getattr(context, name) for name in Context.__match_args__[:10]]))
-    )
-    with pytest.raises(ChainReadError):
-        _ = copy.event.block
-    placed = replace(copy, _event_position=context._event_position)
-    assert pickle.loads(pickle.dumps(placed)).event.log == context.event.log
-    assert (context.event.block, context.event.time, context.event.args(LENT)) == (7, 84, (1, 5))
+    mock = context_for(phase, event=logged(POOL, LENT, 1, 5), block=7, time=84)
+    context = Context(**{each.name: getattr(mock, each.name) for each in fields(Context)})
+    event = pickle.loads(pickle.dumps(context)).event
+    assert (event.block, event.time, event.args(LENT), event.log) == (7, 84, (1, 5), mock.event.log)
