@@ -53,6 +53,8 @@ EXPORTED = (
     "KeyedFeedAdapter",
     "KeyedFeed",
     "GuardedStreamFeed",
+    "StreamForwarder",
+    "ResultForwarder",
     "GuardedFixedCall",
     "GuardedPriceFeed",
     "FixedCall",

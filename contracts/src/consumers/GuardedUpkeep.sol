@@ -24,4 +24,9 @@ contract GuardedUpkeep is GuardedConsumer {
         (bool isNeeded, bytes memory performData) = abi.decode(certified.result, (bool, bytes));
         if (isNeeded) target.performUpkeep(performData);
     }
+
+    /// @dev Without a pinned payload, each execution serves its own event, so a later one must not block it.
+    function _takesOldResults() internal view override returns (bool) {
+        return payloadHash == 0;
+    }
 }

@@ -1,0 +1,396 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {GasDeposits} from "../../src/GasDeposits.sol";
+import {AllowedCalls} from "../../src/consumers/AllowedCalls.sol";
+import {GuardedConsumer} from "../../src/consumers/GuardedConsumer.sol";
+import {ResultConsumer} from "../../src/consumers/ResultConsumer.sol";
+import {StreamForwarder} from "../../src/consumers/StreamForwarder.sol";
+import {IGuard} from "../../src/interfaces/IGuard.sol";
+import {CertifiedResult} from "../../src/interfaces/IResultConsumer.sol";
+import {ITrustPolicy} from "../../src/interfaces/ITrustPolicy.sol";
+import {DefinitionProofs} from "../../src/libraries/DefinitionProofs.sol";
+import {Quorum} from "../../src/libraries/Quorum.sol";
+import {StreamProofs} from "../../src/libraries/StreamProofs.sol";
+import {Trusting} from "../support/Trusting.sol";
+
+/// @notice Records its calls. Like many upkeeps, `work` does less instead of failing when gas is short.
+contract Worker {
+    error Refused(uint256 code);
+
+    uint256 public calls;
+    uint256 public gasSeen;
+    uint256 public lengthSeen;
+
+    function work() external {
+        uint256 left = gasleft();
+        if (left > 100_000) (calls, gasSeen) = (calls + 1, left);
+    }
+
+    function performUpkeep(bytes calldata data) external {
+        (calls, lengthSeen) = (calls + 1, data.length);
+    }
+
+    function pay(address, uint256) external {
+        ++calls;
+    }
+
+    function refuse(uint256 length) external pure {
+        if (length == 0) revert Refused(7);
+        assembly ("memory-safe") {
+            revert(0, length)
+        }
+    }
+
+    function reenter(bytes calldata proof) external {
+        StreamForwarder(msg.sender).update(proof);
+    }
+
+    function unlisted() external {
+        ++calls;
+    }
+}
+
+abstract contract Forwarding is Trusting {
+    Worker internal worker;
+
+    function setUpWorker() internal {
+        setUpTrust();
+        worker = new Worker();
+    }
+
+    function allowed() internal view returns (AllowedCalls.AllowedCall[] memory list) {
+        list = new AllowedCalls.AllowedCall[](6);
+        bytes4[4] memory open =
+            [Worker.work.selector, Worker.performUpkeep.selector, Worker.refuse.selector, Worker.reenter.selector];
+        for (uint256 i = 0; i < open.length; ++i) {
+            list[i] = AllowedCalls.AllowedCall(address(worker), abi.encodePacked(open[i]));
+        }
+        list[4] = AllowedCalls.AllowedCall(address(worker), abi.encodeWithSelector(Worker.pay.selector, OWNER));
+        list[5] = AllowedCalls.AllowedCall(named("no code"), abi.encodePacked(Worker.work.selector));
+    }
+
+    function packed(address target, bytes memory data) internal pure returns (bytes memory) {
+        return abi.encodePacked(target, uint16(data.length), data);
+    }
+
+    function toWorker(bytes memory data) internal view returns (bytes memory) {
+        return packed(address(worker), data);
+    }
+
+    function work() internal view returns (bytes memory) {
+        return toWorker(abi.encodeCall(Worker.work, ()));
+    }
+}
+
+contract StreamForwarderTest is Forwarding {
+    uint32 private constant GAS = 300_000;
+
+    StreamForwarder private forwarder;
+
+    /// @dev The parts of the next tick.
+    uint256 private observed;
+    uint64 private chainId;
+    uint256 private signers = EVERYBODY;
+
+    function setUp() public {
+        setUpWorker();
+        _deploy();
+    }
+
+    function test_aTickActsOnce_withEitherCurve() external {
+        for (uint256 curve = 1; curve <= 2; ++curve) {
+            bytes memory proof = _tick(work());
+            forwarder.update(proof);
+            vm.assertEq(worker.calls(), curve, "one call for each tick");
+            _refuses(proof, StreamForwarder.AlreadyActed.selector);
+            useEcdsa();
+            _deploy();
+        }
+    }
+
+    function test_aTickThatMissedTheLatestAction_isRejected_andTheFirstThatSawItActs() external {
+        forwarder.update(_tick(work()));
+        uint256 actedIn = block.number;
+        _mine();
+        observed = actedIn - 1;
+        _refuses(_tick(work()), StreamForwarder.AlreadyActed.selector);
+        observed = actedIn;
+        forwarder.update(_tick(work()));
+        vm.assertEq(worker.calls(), 2, "a backlog needs no pause");
+    }
+
+    function test_aTickFromAnotherFork_isRejected() external {
+        bytes memory calls = bytes.concat(bytes8(0), work());
+        bytes memory orphaned = abi.encodePacked(forwarder, uint64(observed), keccak256("orphan"), GAS, calls);
+        _refuses(_signed(orphaned, block.timestamp), StreamForwarder.ObservedOtherBlock.selector);
+        observed = block.number;
+        _refuses(_tick(work()), StreamForwarder.ObservedOtherBlock.selector);
+    }
+
+    function test_aBlockWhoseHashTheEvmHasForgotten_isAccepted() external {
+        bytes memory proof = _tick(work());
+        vm.roll(block.number + 300);
+        forwarder.update(proof);
+        vm.assertEq(worker.calls(), 1, "a chain with fast blocks");
+    }
+
+    function test_aCallExpires() external {
+        bytes memory proof = _tick(work());
+        _refuses(_signed(_value(work()), block.timestamp + 61), StreamForwarder.TooEarly.selector);
+        skip(MAX_AGE + 1);
+        _refuses(proof, StreamForwarder.CallExpired.selector);
+    }
+
+    function test_aTickIsBoundToItsForwarderAndChain() external {
+        bytes memory proof = _tick(work());
+        vm.chainId(8_453);
+        _deploy();
+        _refuses(proof, StreamForwarder.OtherForwarder.selector);
+        _refuses(_tick(work()), AllowedCalls.CallsForOtherChain.selector);
+        chainId = 1;
+        _refuses(_tick(work()), AllowedCalls.CallsForOtherChain.selector);
+        chainId = 8_453;
+        forwarder.update(_tick(work()));
+        vm.assertEq(worker.calls(), 1, "on the destination chain");
+    }
+
+    function test_onlyListedCallsAreMade() external {
+        _refuses(_tick(toWorker(abi.encodeCall(Worker.unlisted, ()))), AllowedCalls.CallNotAllowed.selector);
+        _refuses(
+            _tick(packed(address(new Worker()), abi.encodeCall(Worker.work, ()))), AllowedCalls.CallNotAllowed.selector
+        );
+        _refuses(_tick(toWorker("")), AllowedCalls.CallNotAllowed.selector);
+        _refuses(_tick(toWorker(abi.encodeCall(Worker.pay, (GUARDIAN, 1)))), AllowedCalls.CallNotAllowed.selector);
+        _refuses(_tick(toWorker(abi.encodePacked(Worker.pay.selector))), AllowedCalls.CallNotAllowed.selector);
+        _refuses(
+            _tick(packed(named("no code"), abi.encodeCall(Worker.work, ()))), AllowedCalls.TargetWithoutCode.selector
+        );
+        forwarder.update(_tick(toWorker(abi.encodeCall(Worker.pay, (OWNER, 1)))));
+        vm.assertEq(worker.calls(), 1, "the fixed argument");
+    }
+
+    function test_aRevertUndoesEveryCall_andLeavesTheForwarderReady() external {
+        bytes memory proof = _tick(bytes.concat(work(), toWorker(abi.encodeCall(Worker.refuse, (0)))));
+        bytes memory reason = abi.encodeWithSelector(Worker.Refused.selector, 7);
+        vm.expectRevert(
+            abi.encodeWithSelector(AllowedCalls.CallReverted.selector, worker, Worker.refuse.selector, reason)
+        );
+        forwarder.update(proof);
+        forwarder.update(_tick(bytes.concat(work(), work())));
+        vm.assertEq(worker.calls(), 2, "both calls of the second tick");
+    }
+
+    function test_longRevertData_isCutOff() external {
+        try forwarder.update(_tick(toWorker(abi.encodeCall(Worker.refuse, (50_000))))) {
+            vm.assertTrue(false, "it must revert");
+        } catch (bytes memory data) {
+            vm.assertEq(data.length, 4 + 4 * 32 + 256, "the reason has 256 bytes");
+        }
+    }
+
+    function test_aTargetCannotReenter() external {
+        bytes memory inner = _tick(work());
+        _refuses(_tick(toWorker(abi.encodeCall(Worker.reenter, (inner)))), AllowedCalls.CallReverted.selector);
+    }
+
+    /// forge-config: default.fuzz.runs = 64
+    function testFuzz_aRelayerCannotChangeTheCallsGas(uint256 gas) external {
+        bytes memory proof = _tick(work());
+        gas = bound(gas, 200_000, 900_000);
+        (bool succeeded,) = address(forwarder).call{gas: gas}(abi.encodeCall(forwarder.update, (proof)));
+        if (!succeeded) forwarder.update(proof);
+        vm.assertEq(worker.calls(), 1, "the work was done");
+        vm.assertTrue(worker.gasSeen() <= GAS && worker.gasSeen() > GAS - 1_000, "with the signed gas limit");
+    }
+
+    function test_performDataOf2000Bytes_fits_andALongerValueDoesNot() external {
+        _refuses(
+            _tick(toWorker(abi.encodeCall(Worker.performUpkeep, (new bytes(2_400))))), AllowedCalls.NotCalls.selector
+        );
+        forwarder.update(_tick(toWorker(abi.encodeCall(Worker.performUpkeep, (new bytes(2_000))))));
+        vm.assertEq(worker.lengthSeen(), 2_000, "the whole data");
+    }
+
+    function test_anIdleOrMalformedTick_isRejected() external {
+        _refuses(_signed("", block.timestamp), AllowedCalls.NotCalls.selector);
+        _refuses(_tick(""), AllowedCalls.NotCalls.selector);
+        _refuses(_tick(bytes.concat(work(), "x")), AllowedCalls.NotCalls.selector);
+        _refuses(_tick(abi.encodePacked(worker, uint16(5), Worker.work.selector)), AllowedCalls.NotCalls.selector);
+    }
+
+    function test_withoutAQuorumForATrustedDefinition_nothingIsCalled() external {
+        signers = 7;
+        _refuses(_tick(work()), StreamProofs.TooLittleStake.selector);
+        signers = EVERYBODY;
+        (StreamProofs.Proof memory proof,) = abi.decode(_tick(work()), (StreamProofs.Proof, bytes32));
+        proof.value = _value(bytes.concat(work(), work()));
+        _refuses(abi.encode(proof, definition), StreamProofs.OtherStream.selector);
+        definition = hashOf(2);
+        propose(2);
+        _refuses(_tick(work()), ITrustPolicy.DefinitionNotTrusted.selector);
+        definition = hashOf(1);
+        vm.prank(OWNER);
+        policy.allowStarter(named("schedule"), true);
+        _refuses(_tick(work()), ITrustPolicy.InitiatorNotTrusted.selector);
+    }
+
+    function test_theGuardianStopsIt_andNoEarlierTickSurvivesTheResume() external {
+        stop();
+        bytes memory proof = _tick(work());
+        _refuses(proof, IGuard.GuardStopped.selector);
+        resume();
+        _refuses(proof, StreamForwarder.BeforeResume.selector);
+        _mine();
+        forwarder.update(_tick(work()));
+        vm.assertEq(worker.calls(), 1, "a later tick");
+    }
+
+    function test_anEjectedQuorumMakesNoCallAfterTheResume() external {
+        stop();
+        skip(2 days);
+        bytes memory ofTheEjected = _signed(_value(work()), block.timestamp + 5 days + 1);
+        ejectAllButOne();
+        skip(5 days);
+        resume();
+        skip(1);
+        _refuses(ofTheEjected, StreamForwarder.TableBeforeResume.selector);
+    }
+
+    function test_aGasDepositPaysForEachAction() external {
+        GasDeposits deposits = GasDeposits(deployed("GasDeposits", ""));
+        deposits.deposit{value: 1 ether}(address(this));
+        deposits.setTerms(1 ether, 10 gwei, new address[](0));
+        deposits.setTarget(address(forwarder), 1_000_000, 0);
+        for (uint256 i = 1; i <= 2; ++i) {
+            bytes memory proof = _tick(work());
+            vm.prank(named("relayer"));
+            deposits.updateFeed(address(this), address(forwarder), proof);
+            vm.assertEq(worker.calls(), i, "through the deposit");
+            _mine();
+        }
+    }
+
+    function test_aListWithoutCalls_orWithAPartialWord_isRejected() external {
+        AllowedCalls.AllowedCall[] memory list = allowed();
+        list[2].prefix = hex"0102030405";
+        vm.expectRevert(abi.encodeWithSelector(AllowedCalls.InvalidAllowedCall.selector, 2));
+        this.deployWith(list);
+        vm.expectRevert(abi.encodeWithSelector(AllowedCalls.InvalidAllowedCall.selector, 0));
+        this.deployWith(new AllowedCalls.AllowedCall[](0));
+    }
+
+    function deployWith(AllowedCalls.AllowedCall[] memory list) public returns (StreamForwarder) {
+        Quorum.Limits memory limits_ = source.isEcdsa ? Quorum.Limits(1, 13 days) : limits();
+        return StreamForwarder(deployed("StreamForwarder", abi.encode(source, limits_, policy, MAX_AGE, list)));
+    }
+
+    function _deploy() private {
+        forwarder = deployWith(allowed());
+        _mine();
+    }
+
+    /// @dev Ends the block, which the next tick then observes.
+    function _mine() private {
+        observed = block.number;
+        vm.roll(observed + 1);
+        skip(12);
+    }
+
+    function _value(bytes memory calls) private view returns (bytes memory) {
+        return abi.encodePacked(forwarder, uint64(observed), blockhash(observed), GAS, chainId, calls);
+    }
+
+    function _tick(bytes memory calls) private view returns (bytes memory) {
+        return _signed(_value(calls), block.timestamp);
+    }
+
+    function _signed(bytes memory value, uint256 time) private view returns (bytes memory) {
+        StreamProofs.Proof memory proof = valueAt(uint64(time), 0);
+        proof.value = value;
+        return abi.encode(certified(proof, DefinitionProofs.SINGLE, signers), definition);
+    }
+
+    function _refuses(bytes memory proof, bytes4 selector) private {
+        vm.expectPartialRevert(selector);
+        forwarder.update(proof);
+    }
+}
+
+/// @notice Passes results on as the source chain's deliveries contract does.
+contract MockDeliveries {
+    IGuard public immutable guard;
+    bytes32 private immutable DEFINITION;
+
+    constructor(IGuard guard_, bytes32 definition) {
+        (guard, DEFINITION) = (guard_, definition);
+    }
+
+    function definitionOf(bytes32) external view returns (bytes32) {
+        return DEFINITION;
+    }
+
+    function deliver(address consumer, CertifiedResult calldata certified) external {
+        ResultConsumer(consumer).onResult(certified);
+    }
+}
+
+contract ResultForwarderTest is Forwarding {
+    MockDeliveries private deliveries;
+
+    function setUp() public {
+        setUpWorker();
+        address[] memory starters = new address[](1);
+        starters[0] = address(this);
+        policy = policyWith(rulesWith(DELAY), starters);
+        deliveries = new MockDeliveries(guard, definition);
+    }
+
+    function test_resultsOfEvents_actInAnyOrder() external {
+        address forwarder = deployed("ResultForwarder", abi.encode(_subscription(0), allowed()));
+        deliveries.deliver(forwarder, _result(12, bytes.concat(bytes8(0), work())));
+        deliveries.deliver(forwarder, _result(3, bytes.concat(bytes8(0), work())));
+        vm.assertEq(worker.calls(), 2, "both events");
+    }
+
+    function test_upkeepsOfEvents_actInAnyOrder() external {
+        address upkeep = deployed("GuardedUpkeep", abi.encode(_subscription(0), worker));
+        deliveries.deliver(upkeep, _result(12, abi.encode(true, "")));
+        deliveries.deliver(upkeep, _result(3, abi.encode(true, "")));
+        vm.assertEq(worker.calls(), 2, "both events");
+    }
+
+    function test_withAPinnedPayload_laterCallsReplaceEarlierOnes_butAnEmptyResultDoesNot() external {
+        address forwarder = deployed("ResultForwarder", abi.encode(_subscription(keccak256("payload")), allowed()));
+        deliveries.deliver(forwarder, _result(13, ""));
+        deliveries.deliver(forwarder, _result(12, bytes.concat(bytes8(0), work())));
+        CertifiedResult memory older = _result(3, bytes.concat(bytes8(0), work()));
+        vm.expectPartialRevert(ResultConsumer.OldResult.selector);
+        deliveries.deliver(forwarder, older);
+        vm.assertEq(worker.calls(), 1, "only the latest calls");
+    }
+
+    function test_anUnlistedCall_orAnotherKindOfResult_isRejected() external {
+        address forwarder = deployed("ResultForwarder", abi.encode(_subscription(0), allowed()));
+        CertifiedResult memory result =
+            _result(1, bytes.concat(bytes8(0), toWorker(abi.encodeCall(Worker.unlisted, ()))));
+        vm.expectPartialRevert(AllowedCalls.CallNotAllowed.selector);
+        deliveries.deliver(forwarder, result);
+        result.result = bytes.concat(bytes8(uint64(8_453)), work());
+        vm.expectPartialRevert(AllowedCalls.CallsForOtherChain.selector);
+        deliveries.deliver(forwarder, result);
+        result.result = hex"01";
+        vm.expectRevert(AllowedCalls.NotCalls.selector);
+        deliveries.deliver(forwarder, result);
+    }
+
+    function _subscription(bytes32 payloadHash) private view returns (GuardedConsumer.Subscription memory) {
+        return GuardedConsumer.Subscription(address(deliveries), address(this), NAME, policy, 0, payloadHash, 0);
+    }
+
+    function _result(uint64 number, bytes memory value) private view returns (CertifiedResult memory result) {
+        (result.creator, result.initiator, result.workflowName) = (address(this), address(this), NAME);
+        (result.executionNumber, result.startedAt) = (number, uint64(block.timestamp));
+        (result.payload, result.result) = ("payload", value);
+    }
+}
