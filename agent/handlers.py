@@ -203,7 +203,7 @@ class Handlers:
         ]
         streamed = None
         if tick and snapshot.schedule.keeps_latest:
-            streamed = decode_stream_observations(observations)
+            streamed = decode_stream_observations(observations, snapshot.observation_limit - HEADER_BYTES)
             observations = as_tick_observations(streamed, sum(weight for _, weight in observations))
         reduction = Reduction(
             view.definition_hash,
@@ -238,7 +238,9 @@ def encode_stream_tick(
 ) -> bytes:
     """Check a stream handler's value, and encode it as the tick's observation. Raises HandlerError."""
     max_bytes, format = schedule.max_value_bytes, StreamFormat.PLAIN
-    if (plan := keyed_plan_of(phase)) is not None:
+    if schedule.sends_calls:
+        max_bytes = observation_limit - HEADER_BYTES
+    elif (plan := keyed_plan_of(phase)) is not None:
         check_vector(observed.value, plan.max_keys)
         max_bytes, format = observation_limit - HEADER_BYTES, StreamFormat.KEYED
     return encode_stream_observation(

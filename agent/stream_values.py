@@ -84,13 +84,13 @@ def encode_stream_observation(
 
 
 def decode_stream_observations(
-    observations: Sequence[WeightedObservation],
+    observations: Sequence[WeightedObservation], max_bytes: int = MAX_STREAM_VALUE_BYTES
 ) -> list[tuple[StreamValue, StakeWeight]]:
     """Decode stream observations, skipping malformed ones. Raises HandlerError if all are malformed."""
     found = []
     for raw, weight in observations:
         with suppress(ValueError):
-            found.append((StreamValue.decode(raw, StreamFormat.PLAIN), weight))
+            found.append((StreamValue.decode(raw, StreamFormat.PLAIN, max_bytes), weight))
     if not found:
         raise HandlerError(Reason.REDUCER_FAILED, "None of the observations is a valid stream value.")
     return found

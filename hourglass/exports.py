@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from hourglass.project.contract_addresses import contract_address
 from hourglass.project.contract_objects import contract
+from hourglass.workflow.actions import Action
 from hourglass.workflow.alarms import Found
 from hourglass.workflow.approval_encoding import contract_approval
 from hourglass.workflow.authored_phase import Phase
@@ -77,6 +78,7 @@ else:
     from hourglass.workflow.addresses import AuthorAddress as Address
 
 __all__ = [
+    "Action",
     "Address",
     "BlockHeader",
     "Bytes32",

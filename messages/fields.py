@@ -13,7 +13,6 @@ from hourglass.certificate.ticks import CertifiedTick
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import (
-    MAX_OBSERVATION_BYTES,
     MAX_PHASES,
     MAX_RESULT_BYTES,
     MAX_TRIGGER_DATA_BYTES,
@@ -32,6 +31,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.keyed.observations import MAX_KEYED_OBSERVATION_BYTES, MAX_TREE_BYTES
 from hourglass.workflow.series import MAX_STREAM_TICKS
+from hourglass.workflow.streams import MAX_SIGNED_TICK_BYTES
 
 MAX_OPERATORS = 1_024
 """The maximum number of operators in an operator set that certificates support."""
@@ -349,7 +349,7 @@ CERTIFIED_TICK = record_codec(
     lambda tick: (tick.tick, tick.round, tick.value, tick.signers, tick.signature),
     tick=integer_codec(MAX_STREAM_TICKS),
     round=UINT32_FIELD,
-    value=bounded_bytes(MAX_OBSERVATION_BYTES),
+    value=bounded_bytes(MAX_SIGNED_TICK_BYTES),
     signers=bounded_bytes(MAX_OPERATORS // 8),
     signature=bounded_bytes(MAX_OPERATORS * ECDSA_SIGNATURE_BYTES),
 )

@@ -46,6 +46,8 @@ from hourglass.project.tracebacks import first_leaf, format_frames, format_trace
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Fault, Reason
 from hourglass.runtime.remote_reads import RemoteChainSource
+from hourglass.workflow.action_streams import complete_value
+from hourglass.workflow.actions import ACTION
 from hourglass.workflow.authored_phase import ConditionCache, Phase, call_when_function
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import (
@@ -204,13 +206,15 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
             value = await phase.handler(context)
         except EarlyStop as early_stop:
             stop, value = True, early_stop.value
-    return encode_result(phase, context, value, stop)
+    return await encode_result(phase, context, value, stop)
 
 
-def encode_result(phase: Phase[Any], context: Context, value: Any, stop: bool) -> bytes:
+async def encode_result(phase: Phase[Any], context: Context, value: Any, stop: bool) -> bytes:
     """Check and encode what a handler returned, or passed to EarlyStop if `stop` is True. Raises HandlerError."""
-    if not PLANS[phase.phase_type].observes:
+    # In a `watch`, a failed read that the handler caught would look like "nothing to do".
+    if not PLANS[phase.phase_type].observes or phase.value_type is ACTION:
         _reraise_failed_chain_read(context)
+    value = await complete_value(phase, context, value)
     if phase.value_type is KEYED:
         encoded = _encode_keyed(value, phase.decimals)
     else:

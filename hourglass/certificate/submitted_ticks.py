@@ -31,7 +31,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.keyed.tree import KeyedValue
-from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, StreamFormat, StreamValue
+from hourglass.workflow.streams import MAX_ACTION_BYTES, StreamFormat, StreamValue
 
 OFFSET_PATTERN = re.compile(rb"(?=\x00{29}|\xff{29})")
 """Matches wherever a word could be an offset, forwards or backwards."""
@@ -115,7 +115,7 @@ class _Calldata:
             self._number(fields, i) for i in range(8)
         )
         length = self._number(value_at := self._follow(fields, 8), 0)
-        if initiator >> 160 or (attempt | round | time | count) >> 32 or length > MAX_STREAM_VALUE_BYTES:
+        if initiator >> 160 or (attempt | round | time | count) >> 32 or length > MAX_ACTION_BYTES:
             return
         value = self._bytes(value_at + WORD_BYTES, length)
         execution = version, number, Address(initiator.to_bytes(ADDRESS_BYTES))

@@ -10,10 +10,11 @@ from functools import partial
 
 from hourglass.records.abi_values import format_abi_values, format_word
 from hourglass.records.result_text import DecodedResult, decode_for_display, decode_single_value
+from hourglass.workflow.actions import decode_action, describe_calls
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import WORD_BYTES
-from hourglass.workflow.series import keyed_plan_of
+from hourglass.workflow.series import keyed_plan_of, sends_calls
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
 from hourglass.workflow.value_codecs import INT
 
@@ -42,6 +43,9 @@ def format_scaled(number: int, decimals: int) -> str:
 
 
 def _decode_value(phase: PhaseDefinition | None, data: bytes) -> DecodedResult:
+    if phase is not None and sends_calls(phase):
+        with suppress(ValueError):
+            return DecodedResult(data, "calls", describe_calls(decode_action(data).calls))
     if phase is not None and len(data) == WORD_BYTES:
         if keyed_plan_of(phase) is not None:
             return DecodedResult(data, "Merkle root of the keys' values", f"root 0x{data.hex()}")

@@ -4,11 +4,13 @@ The workflow definition is unchanged, so the agent still serves the workflow. Th
 source, a bug or a Byzantine operator. The honest operators reach a quorum without the faulty operator.
 """
 
+from dataclasses import replace
 from decimal import Decimal
 from typing import Any
 
 from hourglass.workflow.authored_phase import Handler, Phase
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.calls import Call
 from hourglass.workflow.context import Context
 
 
@@ -40,6 +42,8 @@ def _corrupt(value: Any) -> Any:
             return f"{value}?"
         case bytes():
             return value[::-1] + b"?"
+        case Call():
+            return replace(value, data=value.data + b"?")
         case list():
             return value[:-1]
         case _:

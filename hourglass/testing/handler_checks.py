@@ -32,9 +32,9 @@ async def run_checked(phase: Phase[Any], context: Context, function: Handler[Any
     try:
         value = await function(context)
     except EarlyStop as early_stop:
-        _check_value(phase, context, early_stop.value, stop=True)
+        await _check_value(phase, context, early_stop.value, stop=True)
         raise
-    _check_value(phase, context, value, stop=False)
+    await _check_value(phase, context, value, stop=False)
     return value
 
 
@@ -44,7 +44,7 @@ def check_reduced_size(phase: Phase[Any], encoded: bytes) -> None:
     require_max_size(encoded, _tick_schedule(phase).max_value_bytes if has_ticks else MAX_RESULT_BYTES)
 
 
-def _check_value(phase: Phase[Any], context: Context, value: object, *, stop: bool) -> None:
+async def _check_value(phase: Phase[Any], context: Context, value: object, *, stop: bool) -> None:
     settings = phase.settings
     definition = PhaseDefinition(
         name=phase.name,
@@ -57,7 +57,10 @@ def _check_value(phase: Phase[Any], context: Context, value: object, *, stop: bo
         required_stake=settings.required_stake,
         consensus_threshold=settings.threshold,
     )
-    encoded, limit = encode_result(phase, context, value, stop), observation_limit(definition, OPERATORS)
+    encoded, limit = (
+        await encode_result(phase, context, value, stop),
+        observation_limit(definition, OPERATORS),
+    )
     require_value_size(encoded, definition, ContractKind.PHASE, limit)
     if definition.is_stream:
         encode_stream_tick(TickValue.decode(encoded), definition, _tick_schedule(phase), limit, Tick(1), 0)

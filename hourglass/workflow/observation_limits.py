@@ -13,7 +13,8 @@ from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, MAX_OBSER
 from hourglass.workflow.keyed import observations as keyed
 from hourglass.workflow.keyed.keys import MAX_KEYS
 from hourglass.workflow.phases import PLANS, PhaseType
-from hourglass.workflow.series import keyed_plan_of
+from hourglass.workflow.series import keyed_plan_of, sends_calls
+from hourglass.workflow.streams import HEADER_BYTES, MAX_ACTION_BYTES
 
 LARGE_PREFIX = "observations=large "
 """The marker of a COORDINATION phase that allows large observations. It precedes the reducer's name in the phase's
@@ -52,6 +53,8 @@ def observation_limit(phase: PhaseDefinition, operators: int) -> int:
         keys = min(plan.max_keys or MAX_KEYS, MAX_KEYS)
         share = _share_of_proposal(operators, needs_all=plan.tolerance is not None)
         return min(share, keyed.FIXED_BYTES + keys * keyed.MAX_BYTES_PER_KEY)
+    if sends_calls(phase):
+        return min(_share_of_proposal(operators), HEADER_BYTES + MAX_ACTION_BYTES)
     if not allows_large_observations(phase):
         return MAX_OBSERVATION_BYTES
     return min(_share_of_proposal(operators), MAX_LARGE_OBSERVATION_BYTES)

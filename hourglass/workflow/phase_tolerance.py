@@ -9,8 +9,14 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.keyed.observations import KeyedObservation
 from hourglass.workflow.observation_limits import LARGE_PREFIX
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickValue, alarm_plan_of, decode_continuous_metadata, keyed_plan_of
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.series import (
+    TickValue,
+    alarm_plan_of,
+    decode_continuous_metadata,
+    keyed_plan_of,
+    sends_calls,
+)
+from hourglass.workflow.streams import MAX_ACTION_BYTES, StreamValue
 from hourglass.workflow.tolerance import (
     TOLERANCE_PREFIX,
     Distance,
@@ -111,7 +117,7 @@ def describe_spread(phase: PhaseDefinition, observations: Iterable[bytes]) -> st
 def _unwrap(phase: PhaseDefinition, signed: bytes) -> TickValue:
     """Return the handler's value, and whether it ends the phase early. Raises ValueError."""
     if phase.is_stream:
-        value = StreamValue.decode(signed).value
+        value = StreamValue.decode(signed, max_bytes=MAX_ACTION_BYTES if sends_calls(phase) else 0).value
         return TickValue(alarm_plan_of(phase) is not None and is_alarm(value), value)
     return TickValue.decode(signed) if PLANS[phase.phase_type].ticks else TickValue(False, signed)
 
