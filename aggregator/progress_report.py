@@ -22,7 +22,7 @@ from aggregator.work.phases import PhaseWork
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.records.progress import PhaseProblem, PhaseProgress, Progress
+from hourglass.records.progress import MAX_REVERT_BYTES, PhaseProblem, PhaseProgress, Progress
 from hourglass.records.stream_health import describe_problems
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.series import TickSchedule
@@ -51,6 +51,14 @@ def build_progress(
         for status in statuses
         if not status.get("replaced")
     ]
+    since = {
+        ("0x" + value.execution_id.hex(), int(key[1])): value.calls_since
+        for key, value in streams.latest.items()
+        if value.calls_since and value.execution_id in executions
+    }
+    for report in reports:
+        if time := since.get((report["execution"], report["phase"])):
+            report["calls_since"] = time
     reports += [
         _describe_attempt(driver)
         for driver in drivers
@@ -71,6 +79,9 @@ def add_delivery_problems(progress: Progress, notes: Mapping[ExecutionId, Sequen
             {"reason": each.code, "detail": f"A due update is not sent. {each.cause}"}
             for each in filter(None, reasons)
         ]
+        for note in own:
+            if note.phase == phase["phase"] and note.revert_data:
+                phase["revert_data"] = "0x" + note.revert_data[:MAX_REVERT_BYTES].hex()
 
 
 def _describe_stream(status: StreamStatus, schedule: TickSchedule, head: Block | None) -> PhaseProgress:

@@ -60,6 +60,10 @@ class ProvenStreamValue:
     workflow_name: str = ""
     table: TableId | None = None
     """The operator table that signed the value."""
+    sends_calls: bool = False
+    """True if the value is an action for a forwarder."""
+    calls_since: int | None = None
+    """For an action with calls, the time of the first tick since which every tick that this node saw had calls."""
 
     @property
     def time(self) -> int:
@@ -187,6 +191,9 @@ class Streams:
         key = start.workflow_id, slot.phase_index, keccak(terms.payload)
         plan = decode_continuous_metadata(terms.phase.metadata)
         table = TableId(terms.operator_set, terms.started.reference_timestamp)
+        before, calls_since = self.latest.get(key), None
+        if plan.sends_calls and proof.signed.value:
+            calls_since = (before and before.calls_since) or proof.signed.time
         new = ProvenStreamValue(
             slot.execution_id,
             terms.phase.name,
@@ -197,6 +204,8 @@ class Streams:
             max_certificate_gas(decision.certificate, len(terms.table.operators)),
             workflow_name=start.name,
             table=table,
+            sends_calls=plan.sends_calls,
+            calls_since=calls_since,
         )
         origin = Origin(table, start.is_replacement)
         self.tables.record_value(key, origin, new.time, plan.interval_s)
@@ -204,7 +213,6 @@ class Streams:
             if view.times.get(key, 0) < new.time and self.tables.is_preferred(key, origin, chain_id):
                 view.times.put_most_recent(key, new.time)
                 view.certified.emit(key, new)
-        before = self.latest.get(key)
         if (before is None or before.time < new.time) and self.tables.is_preferred(key, origin):
             self.latest.put_most_recent(key, new)
             self.certified.emit(key, new)

@@ -1069,6 +1069,18 @@ class Reason(Enum):
         "No aggregator sent the delivery, or a consumer on a destination chain rejects it.",
         "Check the consumer and the aggregators. Anyone can deliver the result with `hourglass workflow deliver`.",
     )
+    CALL_FAILS = (
+        "call_fails", Fault.AUTHOR,
+        "A certified call would revert, so it is not sent.",
+        "The target rejects the call or its sender, the call needs more gas, or the forwarder does not list it.",
+        "Let the target accept the forwarder, and check the forwarder's `calls` and `gas_limit`. Each tick retries.",
+    )
+    CALL_OVERDUE = (
+        "call_overdue", Fault.AGGREGATOR,
+        "A certified call has not been made in time.",
+        "No aggregator serves the forwarder's chain, nothing pays for the call, or the forwarder rejects its proof.",
+        "Check the gas deposit and the aggregators. Anyone can submit a tick with `hourglass stream --feed`.",
+    )
     FEED_HALTED = (
         "feed_halted", Fault.AUTHOR,
         "A feed is halted, so its reads revert.",

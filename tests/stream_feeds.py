@@ -71,4 +71,4 @@ class FeedChain:
         if self.failure is not None:
             raise self.failure
         self.sent.append(call)
-        return SimpleNamespace(gas_used=self.gas)
+        return SimpleNamespace(gas_used=self.gas, block=1)

@@ -26,6 +26,8 @@ class DeliveryNote:
     """The state to show in place of a success, with an icon of `SEVERITY`. None if the consumer is up to date."""
     obstacle: Reason | None = None
     """Why no aggregator sends a stream's due value, if this node knows. `GET /progress` reports it."""
+    revert_data: bytes = b""
+    """The error with which a forwarder rejects the latest calls. `GET /progress` reports it."""
 
     @property
     def is_problem(self) -> bool:

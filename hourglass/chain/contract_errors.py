@@ -147,6 +147,13 @@ REASONS = {
     # Reports
     "ReportExpired": Reason.REPORT_EXPIRED,
     "StartedInFuture": Reason.CERTIFICATE_REJECTED,
+    # Forwarders
+    "CallReverted": Reason.CALL_FAILS,
+    "CallNotAllowed": Reason.CALL_FAILS,
+    "TargetWithoutCode": Reason.CALL_FAILS,
+    "CallsForOtherChain": Reason.CALL_FAILS,
+    "OtherForwarder": Reason.CALL_FAILS,
+    "NotCalls": Reason.CALL_FAILS,
     # Guards and trust policies
     "GuardStopped": Reason.GUARD_STOPPED,
     "OtherMeaning": Reason.VERSION_NOT_TRUSTED,

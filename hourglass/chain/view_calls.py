@@ -238,7 +238,7 @@ class ContractCalls:
                 # The contract was never called: the sender's balance is less than the value to send.
                 reason = Reason.INSUFFICIENT_FUNDS
             detail = decoding.format_contract_error(name or str(error), fields)
-            return with_notice(RevertedError(reason, name or UNNAMED_ERROR, detail), error.data)
+            return with_notice(RevertedError(reason, name or UNNAMED_ERROR, detail, error.data), error.data)
         reason = (
             mempool_rejection_reason(str(error)) if method.startswith("eth_send") else Reason.ENDPOINT_REFUSED
         )

@@ -11,6 +11,8 @@ from typing_extensions import TypedDict
 MAX_PROGRESS_EXECUTIONS = 16
 """The most executions that one request may name."""
 MAX_DETAIL_CHARS = 1_000
+MAX_REVERT_BYTES = 512
+"""Room for the longest error of a forwarder."""
 
 
 class PhaseProblem(TypedDict):
@@ -29,6 +31,12 @@ class PhaseProgress(TypedDict):
     checked_s_ago: Annotated[int, Field(ge=0, lt=2**32)] | None
     """Seconds since a stream's latest certified tick or a condition's latest poll, or None if there has been none."""
     problems: list[PhaseProblem]
+    calls_since: NotRequired[Annotated[int, Field(ge=0, lt=2**32)]]
+    """If the latest tick of a `watch` has calls, the time since which every tick has had some."""
+    revert_data: NotRequired[
+        Annotated[str, Field(pattern=r"^0x([0-9a-f]{2})*$", max_length=2 + 2 * MAX_REVERT_BYTES)]
+    ]
+    """The error with which the forwarder rejects those calls in a simulation."""
 
 
 class Progress(TypedDict):

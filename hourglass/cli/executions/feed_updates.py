@@ -10,8 +10,10 @@ from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.common.screen import print_note
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.forwarder import is_due, read_forwarder
 from hourglass.extensions.delivery.contracts.stream_feed import (
     SINGLE,
+    FeedPrices,
     build_update_call,
     describe_halt,
     fit_update,
@@ -22,6 +24,7 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.workflow.actions import decode_action
 from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address
 
@@ -50,6 +53,7 @@ class FeedUpdater:
     _stored_until: int = 0
     """The stream time at which `_stored` expires."""
     _can_halt: bool | None = None
+    _is_forwarder: bool = False
     _last_error: str = ""
     _other_stream_rejections: int = 0
     _has_updated: bool = False
@@ -61,7 +65,7 @@ class FeedUpdater:
     async def check(self) -> None:
         """Check that the address has a feed of the right kind for this payload. Raises ConfigError otherwise."""
         try:
-            found = await read_prices(self.payer.chain, self.feed, {} if self.keys else {SINGLE: NO_PRICE})
+            found = await self._read_first()
         except ChainError as error:
             if error.reason is not Reason.CONTRACT_MISSING:
                 raise
@@ -79,12 +83,41 @@ class FeedUpdater:
                 f"--input. Pass the feed's payload, or deploy a feed with `{self._deploy_command} --input`."
             )
 
+    async def _read_first(self) -> FeedPrices:
+        try:
+            found, self._is_forwarder = await read_forwarder(self.payer.chain, self.feed), True
+        except ChainError as error:
+            if error.reason is not Reason.CONTRACT_MISSING:
+                raise
+            return await read_prices(self.payer.chain, self.feed, {} if self.keys else {SINGLE: NO_PRICE})
+        return found
+
+    async def _forward_if_due(self, proof: StreamProof) -> StreamProof | None:
+        """Submit a tick's calls, unless the forwarder has acted since the operators read the chain."""
+        try:
+            action = decode_action(proof.signed.value)
+        except ValueError as error:
+            raise invalid_config_error(
+                f"{self.feed} is a forwarder, but the phase is not a `watch`."
+            ) from error
+        try:
+            if action and is_due(action, (await read_forwarder(self.payer.chain, self.feed)).stored[SINGLE]):
+                await self.payer.send(build_update_call(self.feed, proof), "Making the calls")
+                return proof
+        except ChainError as error:
+            if self.is_single_run:
+                raise
+            print_note(f"Could not make the calls of {proof.signed.time}: {error}")
+        return None
+
     async def update_if_due(self, proof: StreamProof) -> StreamProof | None:
         """Submit the values whose update is due. Return the proof of the submitted values, or None if there are none.
 
         A failed update is not retried, because the next value gives another opportunity. Raises ChainError if this
         is a single run, and ConfigError if the feed can never accept this stream's values.
         """
+        if self._is_forwarder:
+            return await self._forward_if_due(proof)
         new, sent = prices_in(proof), list[StreamProof]()
         if proof.signed.time >= self._stored_until:
             self._stored, self._stored_until = {}, proof.signed.time + REREAD_INTERVAL_S

@@ -62,7 +62,7 @@ async def stream(
         str | None,
         typer.Option(
             metavar="ADDRESS",
-            help="Push values to this feed, paying the gas. A keyed stream needs --key. "
+            help="Push values to this feed or forwarder, paying the gas. A keyed stream needs --key. "
             "Only the submitted values are printed.",
         ),
     ] = None,

@@ -54,13 +54,21 @@ def describe_feeds(job: StreamFeedWork, executions: Collection[ExecutionId]) -> 
         for tracked in job.feeds.values()
         if job.now - tracked.unpaid_since > UNPAID_NOTICE_S
     }
+    refusals = {
+        (tracked.value.execution_id, tracked.key[1]): tracked.revert_data for tracked in job.feeds.values()
+    }
     for execution_id in (source for source in sources if source in executions):
         for status in job.status(execution_id):
             error = f": {status['error']}" if status["error"] else ""
             sentence = f"Feed {status['feed']} on chain {status['chain_id']}: {status['state']}{error}"
             obstacle = Reason.FEED_UNPAID if (execution_id, status["phase"]) in unpaid else None
             yield DeliveryNote(
-                execution_id, status["phase"], sentence, FEED_PROBLEMS.get(status["state"]), obstacle
+                execution_id,
+                status["phase"],
+                sentence,
+                FEED_PROBLEMS.get(status["state"]),
+                obstacle,
+                refusals[execution_id, status["phase"]],
             )
 
 

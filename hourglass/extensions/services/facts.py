@@ -118,7 +118,7 @@ class Receiver:
     """True for a feed that no aggregator updates, because its readers submit the values."""
     needs_confirmations: bool = False
     is_paid: bool = True
-    """False for a consumer on a destination chain that no gas deposit covers."""
+    """False for a forwarder, or a consumer on a destination chain, that no gas deposit covers."""
 
 
 @dataclass(frozen=True, slots=True)

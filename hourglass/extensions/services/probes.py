@@ -12,6 +12,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
+from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import Obstacle, Receiver
 from hourglass.extensions.services.sources import Window
@@ -80,6 +81,32 @@ async def _probe_stream(
     return await _explain_revert(window.chain.call_latest(policy, data), DELIVERY_ERRORS, subject)
 
 
+async def probe_forwarder(window: Window, version: RegisteredWorkflow, receiver: Receiver) -> Obstacle | None:
+    """Check that a `watch` delivers to a forwarder for its ticks. Otherwise only its first need would show that."""
+    subject, index = f"{receiver.address} on chain {receiver.chain_id}", receiver.phase
+    if await window.view(STREAM_FORWARDER, receiver.address, "actedInBlock") is None:
+        return Obstacle(Reason.CONSUMER_FAILED, f"{subject} is not a {STREAM_FORWARDER}.")
+    phase, operator_set = version.definition.phases[index], version.operator_set(index)
+    expected = {
+        "workflowCreator": version.creator,
+        "workflowNameHash": keccak(version.definition.name.encode()),
+        "phaseIndex": index,
+        "avs": operator_set.avs,
+        "operatorSetId": operator_set.number,
+    }
+    for view, value in expected.items():
+        if await window.view(STREAM_FORWARDER, receiver.address, view) != value:
+            return Obstacle(
+                Reason.CONSUMER_FAILED, f"The forwarder {subject} has another `{view}` than {phase.name!r}."
+            )
+    if await window.view(STREAM_FORWARDER, receiver.address, "threshold") > phase.consensus_threshold:
+        return Obstacle(
+            Reason.CONSUMER_FAILED,
+            f"The forwarder {subject} needs a higher threshold than {phase.name!r} has.",
+        )
+    return None
+
+
 async def probe_read(window: Window, receiver: Receiver) -> Obstacle | None:
     """Read a price as a feed's users do. A feed that halts still accepts the delivery. Raises ChainError."""
     read = window.chain.call_latest(
@@ -96,7 +123,7 @@ async def _explain_revert(
     try:
         await call
     except RevertedError as error:
-        # A view's error has the raw data, and an estimate's error is already decoded.
+        # The in-memory chain's errors have only a name.
         name, _ = decode_bundled_error(error.data) or (error.error_name, ())
         if name in reasons:
             return Obstacle(

@@ -10,19 +10,20 @@ from hourglass.chain.report_finality import last_final_block
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import decode_feed_value
+from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.reimbursement import evaluate_terms
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
-from hourglass.extensions.services.probes import probe_delivery, probe_read
+from hourglass.extensions.services.probes import probe_delivery, probe_forwarder, probe_read
 from hourglass.extensions.services.runs import RunReader, Start, thin_out
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
 from hourglass.records.typed_results import decode_result, format_scaled
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex
-from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of
+from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of, sends_calls
 
 FEED = "GuardedStreamFeed"
 SUPERSEDED_ERRORS = ("OldResult", "OldAnswer")
@@ -83,6 +84,7 @@ class ReceiverReader:
             creator != self.latest.creator
             or index not in range(len(definition.phases))
             or not definition.phases[index].is_stream
+            or sends_calls(definition.phases[index])
         ):
             return None
         receiver = Receiver(
@@ -116,6 +118,10 @@ class ReceiverReader:
             detail = f"The policy {policy} of {where} does not admit version {self.latest.version}."
             yield Obstacle(Reason.VERSION_NOT_TRUSTED, detail)
         if receiver.feed is None and (obstacle := await self._find_doomed_run(receiver, guard, policy)):
+            yield obstacle
+        if sends_calls(self.latest.definition.phases[receiver.phase]) and (
+            obstacle := await probe_forwarder(window, self.latest, receiver)
+        ):
             yield obstacle
         # A pulled feed is stale whenever nobody has needed it.
         probes = [] if receiver.is_pulled else [await probe_read(window, receiver)]
@@ -170,6 +176,10 @@ class ReceiverReader:
                 )
         return None
 
+    async def _is_covered(self, target: Address) -> bool:
+        deposits = await GasDeposits.of_sponsor(self.window.chain, self.latest.creator)
+        return bool((await deposits.target(self.latest.creator, target)).max_gas)
+
     async def _gas_refusal(self, target: Address) -> str:
         """Return why the author's gas deposit would not pay. Without a deposit, an aggregator may pay by agreement."""
         chain, creator = self.window.chain, self.latest.creator
@@ -195,8 +205,7 @@ class ReceiverReader:
     async def _add_deliveries(self, receiver: Receiver, consumer: Consumer) -> Receiver:
         logs = await self.delivered_logs(receiver)
         if not self._is_source:
-            deposits = await GasDeposits.of_sponsor(self.window.chain, self.latest.creator)
-            is_paid = bool((await deposits.target(self.latest.creator, self.deliveries)).max_gas)
+            is_paid = await self._is_covered(self.deliveries)
             receiver = replace(receiver, needs_confirmations=bool(consumer.confirmations), is_paid=is_paid)
         if logs:
             execution, index = logs[-1].topics[1], PhaseIndex(int.from_bytes(logs[-1].topics[2]))
@@ -314,13 +323,26 @@ class ReceiverReader:
     # ── Feeds ─────────────────────────────────────────────────────────────────────────────────────────
 
     async def update_logs(self, receiver: Receiver) -> tuple[ChainLog, ...]:
-        """Return a feed's events for its stored values, oldest first."""
+        """Return a feed's events for its stored values, or a forwarder's for its actions, oldest first."""
+        if sends_calls(self.latest.definition.phases[receiver.phase]):
+            return await self.window.logs(STREAM_FORWARDER, receiver.address, "Forwarded")
         if keyed_plan_of(self.latest.definition.phases[receiver.phase]):
             return await self.window.logs("KeyedFeed", receiver.address, "PriceFeedUpdate")
         return await self.window.logs(FEED, receiver.address, "AnswerUpdated")
 
+    async def _add_forwarder(self, receiver: Receiver) -> Receiver:
+        effect, where = None, "" if self._is_source else f" on chain {receiver.chain_id}"
+        if logs := await self.update_logs(receiver):
+            effect = ServiceEffect(
+                await self.window.time_of(logs[-1].block), f"acted through {receiver.address}{where}"
+            )
+        is_paid = await self._is_covered(receiver.address)
+        return replace(receiver, last_effect=effect, feed=FeedFacts(0, False), is_paid=is_paid)
+
     async def _add_feed(self, receiver: Receiver) -> Receiver:
         window, feed, phase = self.window, receiver.address, self.latest.definition.phases[receiver.phase]
+        if sends_calls(phase):
+            return await self._add_forwarder(receiver)
         rule = decode_continuous_metadata(phase.metadata).deliver_when
         heartbeat_s = 0 if rule is None else min(part.heartbeat_s for part in rule.parts)
         if keyed_plan_of(phase):

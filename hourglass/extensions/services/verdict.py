@@ -9,6 +9,7 @@ from hourglass.extensions.services.facts import (
     separate_payloads,
 )
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
+from hourglass.extensions.services.rules.calls import judge_calls
 from hourglass.extensions.services.rules.common import (
     AT_RISK,
     PUBLISH_ADVICE,
@@ -50,6 +51,7 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     problems = [
         *judge_triggers(facts, start_state),
         *(problem for receiver in facts.receivers for problem in judge_receiver(facts, receiver)),
+        *(problem for receiver in facts.receivers for problem in judge_calls(facts, receiver)),
         *(problem for use in facts.tables for problem in judge_table_use(use, start_state)),
         *judge_open_phases(open_phases),
         *judge_outcomes(facts, open_phases),

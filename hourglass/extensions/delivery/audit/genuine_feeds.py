@@ -14,7 +14,7 @@ from hourglass.chain.port import Chain
 from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, build_view_call, read_identity
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 
-STREAM_FEEDS = ("StreamFeed", "StreamFeedWithLimits", "GuardedStreamFeed", "KeyedFeed")
+STREAM_FEEDS = ("StreamFeed", "StreamFeedWithLimits", "GuardedStreamFeed", "KeyedFeed", "StreamForwarder")
 VERIFIER_VIEWS = ("verifier", "ecdsaVerifier")
 """The state machine's views. EigenLayer's verifiers have the same address on every chain."""
 RUNTIME_START = re.compile(rb"(?<=\xf3\xfe)\x60\x80\x60\x40")

@@ -254,7 +254,11 @@ class FeedAuditWork(Work[Any]):
             if values := [value for value in verdicts if verdicts[value] is verdict]:
                 value = max(values, key=deviation)
                 key = "0x" + value.key.hex() if value.key else ""
-                price = format_units(value.price, suspect.identity.decimals)
+                price = (
+                    "0x" + value.word.hex()
+                    if value.is_hash
+                    else format_units(value.price, suspect.identity.decimals)
+                )
                 finding = Finding(verdict, *place, key, price, str(value.price))
                 self.findings.add(finding, self.now, deviation(value))
                 report(message, **finding._asdict() | {"verdict": verdict.value}, value_time=value.time)

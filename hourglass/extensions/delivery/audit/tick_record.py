@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.extensions.delivery.contracts.feed_events import FeedValue
-from hourglass.workflow.identifiers import WORD_BYTES, Attempt, BasisPoints, ExecutionId
+from hourglass.extensions.delivery.contracts.feed_events import FeedValue, word_of
+from hourglass.workflow.identifiers import Attempt, BasisPoints, ExecutionId
 from hourglass.workflow.keyed.keys import KeyList
 from hourglass.workflow.keyed.tree import KeyedTree
 
@@ -114,18 +114,18 @@ class TickRecord:
 
     def add_attestation(self, run: Run, tick: int, value: bytes) -> None:
         """Record the value or root in an unverified attestation, if the tick has a record."""
-        entry, word = self._ticks.get((run, run.due_time(tick))), value[:WORD_BYTES]
+        entry, word = self._ticks.get((run, run.due_time(tick))), word_of(value)
         if entry is not None and word not in entry.attested and len(entry.attested) <= MAX_ATTESTED:
             entry.attested += (word,)
 
     def add_certified(self, run: Run, tick: int, value: bytes, tree: KeyedTree | None) -> None:
         """Record a certified value, or a certified root with its tree."""
-        self._entry(run, tick).certified = value[:WORD_BYTES]
+        self._entry(run, tick).certified = word_of(value)
         stream, place = self.streams.get(run.source), (run, run.due_time(tick))
         if stream is None or place in self._keyed:
             return
         if tree is None:
-            stream.set_latest(run.due_time(tick), int.from_bytes(value[:WORD_BYTES], signed=True))
+            stream.set_latest(run.due_time(tick), int.from_bytes(word_of(value), signed=True))
             return
         size = len(tree.values) * VALUE_BYTES
         if stream.keys is None or stream.keys.ids != tree.keys.ids:
@@ -171,14 +171,18 @@ class TickRecord:
         return any(value.equals(*found) for found in self._certified_at(source, value.key, value.time))
 
     def is_plausible_history(self, source: FeedSource, value: FeedValue) -> bool:
-        """Return True if the value precedes the record, as after every restart, and is near its first price."""
+        """Return True if the value precedes the record, as after every restart, and is near its first price.
+
+        Nothing earlier can be compared with an action.
+        """
         if (stream := self.streams.get(source)) is None:
             return False
         # The first ticks after a restart may have been open too briefly to be certified.
         step = min(run.interval_s for run in stream.runs)
         for time in range(stream.since, stream.since + 30 * step, step):
             for price, _ in self._certified_at(source, value.key, time):
-                return value.time < time and abs(value.price - price) * 100 <= abs(price) * NEAR_PERCENT
+                is_near = value.is_hash or abs(value.price - price) * 100 <= abs(price) * NEAR_PERCENT
+                return value.time < time and is_near
         return False
 
     def deviation(self, source: FeedSource, value: FeedValue) -> float:
@@ -213,7 +217,7 @@ class TickRecord:
             is_invented: True if the source chain shows that the proof's attempt was not open at the value's time.
         """
         runs = list(self.runs_of(source))
-        signed = tick.proof.signed.value if tick else None if value.key else value.word
+        signed = word_of(tick.proof.signed.value) if tick else None if value.key else value.word
         entries = filter(None, (self._ticks.get((run, value.time)) for run in runs))
         if self.is_certified(source, value) or (signed and any(each.certified == signed for each in entries)):
             return Verdict.CERTIFIED

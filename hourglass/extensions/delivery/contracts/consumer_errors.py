@@ -29,6 +29,9 @@ OUTCOME_BY_ERROR = {
     "NotAPrice": RefusalOutcome.HOPELESS,
     "NotAnAccount": RefusalOutcome.HOPELESS,
     "NotOpen": RefusalOutcome.HOPELESS,
+    "NotCalls": RefusalOutcome.HOPELESS,
+    "CallNotAllowed": RefusalOutcome.HOPELESS,
+    "CallsForOtherChain": RefusalOutcome.HOPELESS,
 }
 """Delivery outcome for each known error. Any other error is treated as temporary and retried."""
 PANICS = {
@@ -42,6 +45,8 @@ PANICS = {
 }
 """Solidity's panic codes."""
 EMPTY_REVERT_MESSAGE = "the call reverted without a reason, or ran out of gas"
+EMPTY_CALL_REVERT = "reverts without a reason, or needs a higher `gas_limit`"
+MAX_REASON_BYTES = 256
 
 
 def decode_delivery_revert(data: bytes) -> DeliveryRefusal:
@@ -78,6 +83,11 @@ def error_text(data: bytes) -> str:
     if name == "Panic" and fields:
         (code,) = fields
         return f"Panic({code:#04x}): {PANICS.get(code, 'see the Solidity documentation')}"
+    if name == "CallReverted" and fields:
+        target, selector, reason = fields
+        # The length limit of a forwarder's revert data ends the recursion.
+        cause = f"reverts with {error_text(reason[:MAX_REASON_BYTES])}" if reason else EMPTY_CALL_REVERT
+        return f"the call 0x{selector.hex()} to {target} {cause}"
     if name:
         return _replace_control_characters(format_contract_error(name, fields))
     return "0x" + data.hex()

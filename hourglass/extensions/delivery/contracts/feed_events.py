@@ -15,6 +15,7 @@ from hourglass.workflow import abi
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BasisPoints, OperatorSetId
 from hourglass.workflow.streams import StreamFormat
 
+FORWARDED = keccak(b"Forwarded(bytes32,uint256)")
 EVENTS = {
     keccak(b"AnswerUpdated(int256,uint256,uint256)"): {"price": "int192", "time": "uint32"},
     keccak(b"AnswerRejected(int256,uint256)"): {"price": "int192", "time": "uint32"},
@@ -25,6 +26,7 @@ EVENTS = {
         "confidence": "uint64",
     },
     keccak(b"PriceRejected(bytes32,uint64,int64)"): {"key": "bytes32", "time": "uint32", "price": "int64"},
+    FORWARDED: {"price": "int256", "time": "uint32"},
 }
 """The leading fields of each event, with the ranges that feeds store."""
 VIEWS = {
@@ -37,7 +39,6 @@ VIEWS = {
     "avs": "address",
     "operatorSetId": "uint32",
     "threshold": "uint16",
-    "decimals": "uint8",
 }
 
 
@@ -49,6 +50,8 @@ class FeedValue(NamedTuple):
     key: bytes = b""
     """The key's ID, or empty in a feed without keys."""
     confidence: int | None = None
+    is_hash: bool = False
+    """True for a forwarder's action. The price is then the hash of the tick's value."""
 
     @property
     def word(self) -> bytes:
@@ -76,15 +79,20 @@ def decode_feed_value(log: ChainLog) -> FeedValue | None:
         values = abi.decode_leniently(list(fields.values()), b"".join(log.topics[1:]) + log.data)
     except ValueError:
         return None
-    return FeedValue(**dict(zip(fields, values, strict=True)))
+    return FeedValue(**dict(zip(fields, values, strict=True)), is_hash=log.topics[0] == FORWARDED)
+
+
+def word_of(value: bytes) -> bytes:
+    """Return the word by which an event names a tick's value: a price or a root itself, and otherwise its hash."""
+    return value if len(value) == WORD_BYTES else bytes(keccak(value))
 
 
 def values_in(proof: StreamProof) -> set[FeedValue]:
     """Return every value that a feed could emit for this proof."""
     signed = proof.signed
     if signed.format is not StreamFormat.KEYED:
-        is_price = len(signed.value) == WORD_BYTES
-        return {FeedValue(int.from_bytes(signed.value, signed=True), signed.time)} if is_price else set()
+        price = int.from_bytes(word_of(signed.value), signed=True)
+        return {FeedValue(price, signed.time, is_hash=len(signed.value) != WORD_BYTES)}
     return {
         FeedValue(each.value, signed.time, each.id, confidence)
         for each in proof.keyed
@@ -99,10 +107,12 @@ def build_view_call(feed: Address, view: str) -> ViewCall:
 
 async def read_identity(chain: Chain, feed: Address) -> FeedIdentity | None:
     """Return a feed's settings in one request, or None if the contract is no stream feed. Raises ChainError."""
-    words = await chain.call_views([build_view_call(feed, view) for view in VIEWS])
+    *words, scale = await chain.call_views([build_view_call(feed, view) for view in (*VIEWS, "decimals")])
     try:
         *stream, avs, number, threshold, decimals = abi.decode(
-            list(VIEWS.values()), b"".join(filter(None, words))
+            # A forwarder has no decimals.
+            [*VIEWS.values(), "uint8"],
+            b"".join(filter(None, (*words, scale or bytes(WORD_BYTES)))),
         )
     except ValueError:
         return None

@@ -35,6 +35,8 @@ class ReimbursedFeedUpdate(CallContract):
     is_allowlisted: bool = field(default=False, compare=False)
     """True if the aggregator would also pay for this update itself, because `feeds_of` lists the creator."""
     sponsor: Address | None = field(default=None, compare=False)
+    min_gas: int = field(default=0, compare=False)
+    """The least gas limit. A forwarder requires the whole gas limit of its calls, however little they use."""
 
 
 @dataclass(frozen=True, slots=True)

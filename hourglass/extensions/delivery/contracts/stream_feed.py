@@ -79,7 +79,7 @@ async def read_bound(chain: Chain, feed: Address, is_keyed: bool) -> PriceBound 
     Unguarded feeds have no bounds, and the first builds of guarded feeds ignore a price beyond them.
     """
     name = "KeyedFeed" if is_keyed else "GuardedStreamFeed"
-    read = await _reader_at_head(chain, feed, name)
+    read = await reader_at_head(chain, feed, name)
     try:
         with _explaining_failure(chain, feed, name):
             await (read("rejectedAt", []) if is_keyed else read("rejectedAt"))
@@ -93,11 +93,11 @@ async def read_bound(chain: Chain, feed: Address, is_keyed: bool) -> PriceBound 
 
 async def read_table_limits(chain: Chain, feed: Address) -> TableLimits:
     """Return what a feed of any kind and build requires of an operator table. Raises ChainError."""
-    read = await _reader_at_head(chain, feed, "GuardedStreamFeed")
+    read = await reader_at_head(chain, feed, "GuardedStreamFeed")
     overlap_s, max_age_s, min_stake, guard = await gather_or_cancel(
         _read_optional(read, view) for view in ("tableOverlap", "maxTableAge", "minStake", "guard")
     )
-    resumed_at = guard and await _read_optional(await _reader_at_head(chain, guard, "Guard"), "resumedAt")
+    resumed_at = guard and await _read_optional(await reader_at_head(chain, guard, "Guard"), "resumedAt")
     return TableLimits(
         max_age_s=max_age_s or 0, min_stake=min_stake or 0, overlap_s=overlap_s, resumed_at=resumed_at or 0
     )
@@ -114,10 +114,10 @@ async def _read_optional(read: Callable[..., Awaitable[Any]], view: str) -> Any:
 async def is_admitted(chain: Chain, feed: Address, proof: StreamProof) -> bool:
     """Return False if the feed has a policy that rejects the proof's definition or initiator. Raises ChainError."""
     try:
-        policy = await (await _reader_at_head(chain, feed, "GuardedStreamFeed"))("policy")
+        policy = await (await reader_at_head(chain, feed, "GuardedStreamFeed"))("policy")
     except (RevertedError, ValueError):
         return True
-    read = await _reader_at_head(chain, policy, "TrustPolicy")
+    read = await reader_at_head(chain, policy, "TrustPolicy")
     try:
         await read("requireTrustedExecution", proof.signed.definition_hash or bytes(32), proof.initiator)
     except RevertedError:
@@ -137,7 +137,7 @@ async def read_prices(
             return await _read_guarded_price(chain, feed, offered[SINGLE])
         found = await read_feed(chain, feed)
         return FeedPrices({SINGLE: found.latest}, found.payload_hash)
-    read, ids = await _reader_at_head(chain, feed, "KeyedFeed"), list(offered)
+    read, ids = await reader_at_head(chain, feed, "KeyedFeed"), list(offered)
     with _explaining_failure(chain, feed, "KeyedFeed"):
         prices = [new.price for new in offered.values()]
         values, allowed, payload_hash = await gather_or_cancel(
@@ -153,7 +153,7 @@ async def read_prices(
 
 
 async def _read_guarded_price(chain: Chain, feed: Address, offered: TimedPrice) -> FeedPrices:
-    read = await _reader_at_head(chain, feed, "GuardedStreamFeed")
+    read = await reader_at_head(chain, feed, "GuardedStreamFeed")
     with _explaining_failure(chain, feed, "GuardedStreamFeed"):
         # The feed reverts for a larger number, which the update's gas estimate reports.
         price = max(-MAX_PRICE, min(offered.price, MAX_PRICE))
@@ -179,7 +179,7 @@ def _with_halts(
     )
 
 
-async def _reader_at_head(chain: Chain, feed: Address, name: str) -> Callable[..., Awaitable[Any]]:
+async def reader_at_head(chain: Chain, feed: Address, name: str) -> Callable[..., Awaitable[Any]]:
     """Return a function that calls a view of the feed at the head block, and returns its value or values."""
     contract, head = load_contract(name), await chain.head()
 
@@ -196,7 +196,7 @@ async def read_feed(chain: Chain, feed: Address) -> FeedState:
 
     Raises `ChainError(CONTRACT_MISSING)` if the address is not a stream feed, and `ChainError(GUARD_STOPPED)`.
     """
-    read = await _reader_at_head(chain, feed, "GuardedStreamFeed")
+    read = await reader_at_head(chain, feed, "GuardedStreamFeed")
     with _explaining_failure(chain, feed, "StreamFeed"):
         try:
             price, time, payload_hash = await gather_or_cancel(

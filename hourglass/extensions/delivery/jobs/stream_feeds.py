@@ -7,6 +7,9 @@ many due keys as fit in the gas limit.
 A value beyond a guarded feed's bounds is sent once, which halts the feed. The next update is the first value that the
 bounds allow.
 
+The forwarder of a `watch` is served like a feed, which is due while the latest tick has calls. Calls that revert in a
+simulation are not sent.
+
 A single stream can cause an update in every block for days. A node therefore sends an update only if the creator's gas
 deposit reimburses it, or if the node's `feeds_of` allowlist has the creator. It waits for the deposit's interval to
 end, and uses the interval's second call only for a halt or for a key that another relayer has passed over. If the
@@ -34,8 +37,10 @@ from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS, read_forwarder
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import (
+    FORWARDING_GAS,
     GasReservations,
     Offer,
     ReimbursedFeedUpdate,
@@ -60,6 +65,7 @@ from hourglass.extensions.delivery.jobs.tracked_feed import (
     TrackedFeed,
     chosen_proof,
 )
+from hourglass.extensions.delivery.jobs.tracked_forwarder import TrackedForwarder
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice
@@ -98,12 +104,13 @@ class StreamFeedWork(Work[TrackedFeed]):
     def on_value_certified(self, key: StreamKey, value: ProvenStreamValue) -> None:
         """Record a stream's new certified value, and wake the job if an update may be due."""
         # A keyed value has no tree if the tick's proposal never reached this node.
-        if value.rule is None or (value.proof.signed.format is StreamFormat.KEYED and not value.is_keyed):
+        lacks_tree = value.proof.signed.format is StreamFormat.KEYED and not value.is_keyed
+        if lacks_tree or (value.rule is None and not value.sends_calls):
             return
-        now = self.now
+        now, kind = self.now, TrackedForwarder if value.sends_calls else TrackedFeed
         # Reinsert the entry, so that the cache evicts the stream that has been idle the longest.
         tracked = self.feeds[key] = self.feeds.pop(
-            key, TrackedFeed(key, value, now, RetryState(now, FEED_RETRY_POLICY))
+            key, kind(key, value, now, RetryState(now, FEED_RETRY_POLICY))
         )
         tracked.advance(value, now)
         tracked.shorten_backoff()
@@ -164,7 +171,7 @@ class StreamFeedWork(Work[TrackedFeed]):
                 tracked.paid_from = self.now
         if self.funds is not None and tracked.offer.account is not None and tracked.offer.reserve.size:
             tracked.can_afford_halt = await self.funds.suffice(tracked.value.creator, tracked.offer.account)
-        tracked.declined = declined
+        tracked.declined, tracked.revert_data = declined, b""
         if declined and declined.detail != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined.detail, **self.log_fields(tracked))
         tracked.progress.reset(max(self.now, tracked.paid_from))
@@ -182,6 +189,7 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     def schedule_retry(self, tracked: TrackedFeed, error: ChainError) -> None:
         """Schedule a retry, which comes soon if this node's limits have kept out an urgent update."""
+        tracked.record_failure(error)
         super().schedule_retry(tracked, error)
         if error.reason in NODE_LIMIT_REASONS:
             tracked.limited_at = self.now
@@ -266,12 +274,15 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def _read_prices(self, tracked: TrackedFeed, feed: Address) -> FeedPrices:
         """Read the feed's prices, and its bounds and limits unless they are known."""
-        if tracked.bound_of != feed:
+        if tracked.bound_of != feed and not tracked.value.sends_calls:
             tracked.bound = await read_bound(self.chain, feed, tracked.value.is_keyed)
         # After a failure, the guard may have resumed. The other limits are immutable.
         if tracked.bound_of != feed or tracked.progress.error:
             tracked.limits = await read_table_limits(self.chain, feed)
-        found = await read_prices(self.chain, feed, tracked.prices, can_halt=tracked.bound is not None)
+        if tracked.value.sends_calls:
+            found = await read_forwarder(self.chain, feed)
+        else:
+            found = await read_prices(self.chain, feed, tracked.prices, can_halt=tracked.bound is not None)
         tracked.bound_of = feed
         return found
 
@@ -288,7 +299,8 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             with self._reservations.reserve(tracked.value.creator, offer, gas) as left:
                 try:
-                    if not (refusal := await self._send_paid(tracked, feed, unpaid, left)):
+                    min_gas = gas + FORWARDING_GAS if tracked.value.sends_calls else 0
+                    if not (refusal := await self._send_paid(tracked, feed, unpaid, left, min_gas=min_gas)):
                         return None
                 except ChainError as error:
                     if error.reason not in NODE_LIMIT_REASONS:
@@ -337,7 +349,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
         # non-signers.
         certificate_gas = value.certificate_gas
-        limit = feed.gas_limit + certificate_gas
+        limit = feed.gas_limit + certificate_gas + (OVERHEAD_GAS if value.sends_calls else 0)
         wanted = limit if offer is None else offer.fitting_gas(limit)
         proof, gas = await fit_update(self.chain, self.sender, feed.account, chosen_proof(value), due, wanted)
         if gas > limit:
@@ -356,24 +368,26 @@ class StreamFeedWork(Work[TrackedFeed]):
         offer: Offer,
         *,
         is_urgent: bool = False,
+        min_gas: int = 0,
     ) -> str:
         """Send an update through the gas deposit, or return the reason why the deposit would not pay."""
         creator, kind = tracked.value.creator, UrgentFeedUpdate if is_urgent else ReimbursedFeedUpdate
         function = "updateFeedFromReserve" if is_urgent else "updateFeed"
         paid = build_call(offer.deposits, function, creator, feed.account, proof.encode())
         if not (refusal := await self.reimbursements.refusal(offer, paid)):
-            call = kind(paid.to, paid.data, is_allowlisted=creator in self.creators, sponsor=creator)
+            call = kind(
+                paid.to, paid.data, is_allowlisted=creator in self.creators, sponsor=creator, min_gas=min_gas
+            )
             await self._send(tracked, call, proof)
         return refusal
 
     async def _send(self, tracked: TrackedFeed, call: CallContract, proof: StreamProof) -> None:
         receipt = await self.send(call)
-        sent = prices_in(proof)
-        tracked.found = tracked.found and tracked.found.after(sent)
+        tracked.record_sent(proof, receipt.block)
         log.info(
             "updated a feed",
             gas_used=receipt.gas_used,
-            values=len(sent),
+            values=len(prices_in(proof)),
             from_reserve=call.is_urgent,
             **self.log_fields(tracked),
         )

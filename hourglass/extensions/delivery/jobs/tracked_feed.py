@@ -8,6 +8,7 @@ from aggregator.streams import ProvenStreamValue, StreamKey
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.fees.gas_reserves import is_large_move, plausible_cap_wei
+from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.reimbursement import (
     VALUE_GRACE_S,
     Offer,
@@ -89,6 +90,8 @@ class TrackedFeed:
     """True if another relayer sent the update that this node declined in its previous attempt."""
     unpaid_since: float = float("inf")
     """The time from which this node has declined a due update as unpaid, without another relayer sending it."""
+    revert_data: bytes = b""
+    """The error with which a forwarder rejected the latest calls in a simulation."""
     waiting: WaitingUpdate | None = None
     previous: ProvenStreamValue | None = None
     """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
@@ -121,6 +124,13 @@ class TrackedFeed:
                 known = self.stored.get(id, NO_PRICE)
                 if known.time and self.bound.is_outlier(latest.price, known.price):
                     self.outliers[id] = latest.time
+
+    def record_sent(self, proof: StreamProof, block: int) -> None:
+        """Record that the feed was updated with this proof, in this block."""
+        self.found = self.found and self.found.after(prices_in(proof))
+
+    def record_failure(self, error: ChainError) -> None:
+        """Do nothing, because `progress` has all that a feed's status needs."""
 
     def expire_previous(self, now: float) -> None:
         """Forget the previous tick if it is too old to send."""
@@ -224,7 +234,7 @@ class TrackedFeed:
         )
 
     def _has_urgent(self, due: list[bytes]) -> bool:
-        return bool(due) and self._is_urgent(due[0], self.prices[due[0]], self.stored or {})
+        return bool(due and self.outliers) and self._is_urgent(due[0], self.prices[due[0]], self.stored or {})
 
     def sendable_keys(self) -> list[bytes]:
         """Return the due IDs whose update would change the feed, the oldest first."""

@@ -121,7 +121,7 @@ class Scene:
                     self.stored[NAMES[entry.id]] = entry.value, proof.signed.time
                     halts.pop(NAMES[entry.id], None)
             self.updates.append((turn, "".join(sorted(NAMES[one.id] for one in proof.keyed))))
-            return SimpleNamespace(gas_used=0)
+            return SimpleNamespace(gas_used=0, block=1)
 
         fake = cast("Any", self)
         return StreamFeedWork(
@@ -397,7 +397,7 @@ def push_many_feeds(scene: Scene, creators: list[Address], seconds: int) -> list
     async def send(call: Any) -> Any:
         await asyncio.sleep(4 - (work.now - scene.zero - 0.9) % 4)
         sent.append((scene.chain_time // 4, proof_in(call).version))
-        return SimpleNamespace(gas_used=0)
+        return SimpleNamespace(gas_used=0, block=1)
 
     async def story() -> None:
         work.send, scene.zero = send, work.now - 1

@@ -1,0 +1,36 @@
+"""Reads a `StreamForwarder` on any chain.
+
+Relayers treat a forwarder as a feed with one key, whose stored time is the block number of the latest action.
+"""
+
+from hourglass.chain.port import Chain
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.stream_feed import SINGLE, FeedPrices, reader_at_head
+from hourglass.reasons import Reason
+from hourglass.workflow.actions import Action
+from hourglass.workflow.feed_updates import TimedPrice
+from hourglass.workflow.identifiers import Address
+
+STREAM_FORWARDER, RESULT_FORWARDER = "StreamForwarder", "ResultForwarder"
+OVERHEAD_GAS = 400_000
+"""An allowance for a forwarder's own checks, the longest proof's calldata, and the 1/64 that each call retains."""
+
+
+async def read_forwarder(chain: Chain, forwarder: Address) -> FeedPrices:
+    """Read the forwarder at the head block. Raises ChainError, with CONTRACT_MISSING for any other contract."""
+    read = await reader_at_head(chain, forwarder, STREAM_FORWARDER)
+    try:
+        return state_after_action(await read("actedInBlock"), await read("payloadHash"))
+    except (RevertedError, ValueError) as error:
+        detail = f"Chain {chain.chain_id} has no {STREAM_FORWARDER} at {forwarder}."
+        raise ChainError(Reason.CONTRACT_MISSING, detail) from error
+
+
+def state_after_action(block: int, payload_hash: bytes) -> FeedPrices:
+    """Return the state of a forwarder whose latest action is in this block."""
+    return FeedPrices({SINGLE: TimedPrice(0, block)}, payload_hash)
+
+
+def is_due(action: Action, stored: TimedPrice) -> bool:
+    """Return True if the action has calls, and its operators saw the forwarder's latest action."""
+    return bool(action) and action.block >= stored.time
