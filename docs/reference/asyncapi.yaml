@@ -932,7 +932,7 @@ components:
         - type: string
           format: binary
           minLength: 0
-          maxLength: 896
+          maxLength: 2605
       - title: signers
         allOf:
         - type: string

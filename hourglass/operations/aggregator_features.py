@@ -10,7 +10,13 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.alarms import UNTIL_FEATURE
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
-from hourglass.workflow.series import alarm_plan_of, decode_continuous_metadata, depth_of
+from hourglass.workflow.series import (
+    CALLS_FEATURE,
+    alarm_plan_of,
+    decode_continuous_metadata,
+    depth_of,
+    sends_calls,
+)
 from hourglass.workflow.tick_depth import DEPTH_FEATURE, read_delay_s
 from hourglass.workflow.update_rule_markers import RULES_FEATURE, details_marker
 
@@ -30,7 +36,7 @@ async def check_aggregators(network: NetworkConfig, definition: WorkflowDefiniti
     """Return a warning if the workflow needs a feature, and some aggregators could not be asked about it.
 
     An aggregator that ignores a `depth` or a part of `deliver_when` also gets a warning. Raises ConfigError if an
-    aggregator would ignore alarms.
+    aggregator would ignore alarms or calls.
     """
     needs = list(_find_needs(definition))
     if not needs:
@@ -57,6 +63,9 @@ async def check_aggregators(network: NetworkConfig, definition: WorkflowDefiniti
 
 def _find_needs(definition: WorkflowDefinition) -> Iterator[_Need]:
     """Yield the features that the workflow uses, starting with the most important."""
+    if keeper := next(filter(sends_calls, definition.phases), None):
+        danger = f"Aggregators of release 0.7.0 or earlier would ignore the calls of phase {keeper.name!r}"
+        yield _Need(CALLS_FEATURE, danger, is_required=True)
     if alarms := [phase for phase in definition.phases if alarm_plan_of(phase)]:
         danger = (
             f"Aggregators of release 0.6.0 or earlier would ignore the alarms of phase {alarms[0].name!r}"

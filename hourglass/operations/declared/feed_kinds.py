@@ -29,7 +29,7 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
-from hourglass.workflow.series import alarm_plan_of, keyed_plan_of
+from hourglass.workflow.series import is_price_stream, keyed_plan_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ def require_prices(workflow: Workflow, name: str) -> None:
 
 def choose_phase(config: FeedConfig, integers: Collection[str], definition: WorkflowDefinition) -> PhaseIndex:
     """Return the phase whose values a feed gets, given the phases that return int. Raises ConfigError."""
-    streams = [phase.name for phase in definition.phases if phase.is_stream and not alarm_plan_of(phase)]
+    streams = [phase.name for phase in definition.phases if is_price_stream(phase)]
     results = [phase.name for phase in definition.phases if not phase.is_stream and phase.name in integers]
     if config.phase is not None:
         index = resolve_phase(definition, config.phase)

@@ -28,11 +28,11 @@ from hourglass.operations.gas_reserves import (
     set_reserve,
 )
 from hourglass.operations.project.funding_settings import GasBudget
-from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.series import decode_continuous_metadata, sends_calls
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +49,8 @@ class Covered:
     """The rule by which aggregators update the feed, or None if they never do."""
     is_declared_positive: bool = False
     """True for a declared feed of positive prices, which can have a reserve once it is deployed."""
+    call_gas: int = 0
+    """The gas limit of a forwarder's calls, or 0 for any other contract."""
 
     @property
     def heartbeats_s(self) -> frozenset[int]:
@@ -83,7 +85,13 @@ def find_covered(
             has_results = True
     for definition in definitions:
         for (index, chain_id), consumer in consumer_slots(definition, site.source.chain.chain_id).items():
-            if chain_id == chain.chain_id and definition.phases[index].is_stream:
+            if chain_id == chain.chain_id and sends_calls(definition.phases[index]):
+                # A forwarder acts at most once per tick, and a feed's interval would make its backlog wait.
+                label = f"the calls of the forwarder {consumer.account}"
+                covered.append(
+                    Covered(label, _constant(consumer.account), is_feed=False, call_gas=consumer.gas_limit)
+                )
+            elif chain_id == chain.chain_id and definition.phases[index].is_stream:
                 label, rule = f"the updates of {consumer.account}", _rule_of(definition.phases[index])
                 covered.append(Covered(label, _constant(consumer.account), rule=rule))
             elif chain_id == chain.chain_id:
@@ -151,7 +159,7 @@ async def note_uncovered(plan: Plan, site: Site, covered: Sequence[Covered]) -> 
     payer = site.target
     setting = "deposit" if site.destination_id is None else f"chains.{site.destination_id}"
     for contract in covered:
-        if not contract.heartbeats_s:
+        if not (contract.heartbeats_s or contract.call_gas):
             continue
         if (address := contract.address()) is not None:
             deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
@@ -272,6 +280,8 @@ class _GasPlanner:
             GasTarget() if address is None else await self.deposits.target(self.site.target.address, address)
         )
         max_gas, interval_s = budget.max_gas or target.max_gas or DEFAULT_MAX_GAS, target.interval_s
+        if contract.call_gas and budget.max_gas is None:
+            max_gas = max(max_gas, contract.call_gas + DEFAULT_MAX_GAS - DEFAULT_CONSUMER_GAS)
         if contract.is_feed and budget.interval_s is not None:
             interval_s = budget.interval_s
         elif contract.is_feed and not target.max_gas:

@@ -19,6 +19,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
+from hourglass.operations.project.allowed_calls import encode_prefix
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.creations import Creation, create2_salt, find_caller_dependent
 from hourglass.operations.project.descriptions import describe_arguments, describe_policy
@@ -409,6 +410,8 @@ def _convert_arguments(
 
 def _convert_argument(kind: AbiType, given: Any, addresses: References, folder: Path) -> Any:
     """Convert a constructor argument from the settings, where scalars are strings, to a value for the ABI encoder."""
+    if isinstance(given, list) and given and kind.name == "bytes":
+        return encode_prefix(given, lambda part, item: _convert_argument(part, item, addresses, folder))
     if isinstance(given, list):
         kinds = kind.parts or (kind.item,) * len(given)
         if len(kinds) != len(given) or None in kinds:

@@ -9,6 +9,7 @@ from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.common.keccak import keccak
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
 from hourglass.operations.feeds.subscribing import DELIVERY_TIME_S
+from hourglass.operations.project.allowed_calls import ALLOWED_CALL
 from hourglass.operations.project.argument_units import BOUNDS, LIMITS, SOURCE, SUBSCRIPTION
 from hourglass.operations.project.named_arguments import Parameter, find_stated, struct_name
 from hourglass.operations.project.outlines import Outline, Outlines
@@ -17,8 +18,12 @@ from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.series import alarm_plan_of, keyed_plan_of
+from hourglass.workflow.series import is_price_stream, keyed_plan_of
 
+CALL_MAX_AGE_S = 120
+"""The life of a tick's calls. Aggregators send them for a minute, and the second minute is for their inclusion."""
+CALL_DELIVERY_TIME_S = 1_800
+"""The time in which a result's calls must be delivered after its phase's timeout. It includes Ethereum's finality."""
 SetKey = tuple[Address | None, int]
 """An operator set's AVS, or None for the state machine's, and its number."""
 
@@ -42,6 +47,10 @@ class ImpliedArguments:
         """True if the contract verifies a stream's values itself."""
         return SOURCE in map(struct_name, self.parameters)
 
+    @property
+    def _is_forwarder(self) -> bool:
+        return ALLOWED_CALL in map(struct_name, self.parameters)
+
     def value_of(self, struct: str, name: str, kind: str) -> object:
         """Return the value of an omitted parameter, or None if it does not follow from the project."""
         if struct in (SUBSCRIPTION, SOURCE):
@@ -54,6 +63,8 @@ class ImpliedArguments:
                 return self._source_value(name)
             case "", "decimals", "uint8" if is_consumer:
                 return decimals_of(self._phase)
+            case "", "max_age", "uint32" if self._is_forwarder:
+                return CALL_MAX_AGE_S
             case "", "interval", "uint32" if self.reads_stream:
                 return (plan := keyed_plan_of(self._phase)) and plan.interval_s
             case _, "min_stake", _ if struct == LIMITS:
@@ -80,7 +91,7 @@ class ImpliedArguments:
             "workflow_name_hash": lambda: keccak(self._outline.definition.name.encode()),
             "phase_index": lambda: self.phase_index,
             "payload_hash": self._payload_hash,
-            "max_result_age": lambda: self._phase.timeout_s + DELIVERY_TIME_S,
+            "max_result_age": self._max_result_age,
             "operator_set": lambda: [str(self.operator_set[0] or "$avs"), self.operator_set[1]],
             "verifier": lambda: "$ecdsa_verifier" if self._is_ecdsa() else "$verifier",
             "is_ecdsa": self._is_ecdsa,
@@ -88,6 +99,11 @@ class ImpliedArguments:
             "table_overlap": lambda: MAX_TABLE_AGE_S,
         }
         return values[name]() if name in values else None
+
+    def _max_result_age(self) -> int:
+        # The next execution repeats a call that has expired, but nothing repeats an event.
+        is_repeated = self._is_forwarder and self._outline.payloads is not None
+        return self._phase.timeout_s + (CALL_DELIVERY_TIME_S if is_repeated else DELIVERY_TIME_S)
 
     @cached_property
     def _policy_name(self) -> str:
@@ -133,7 +149,7 @@ class ImpliedArguments:
                 raise ValueError(f"`phase_index` is {stated}: write one of {', '.join(names)}")
             return choices.index(stated) % len(names)
         if not (fitting := self._outline.deliveries.get(self.name)):
-            streams = (n for n, phase in enumerate(phases) if phase.is_stream and not alarm_plan_of(phase))
+            streams = (n for n, phase in enumerate(phases) if is_price_stream(phase))
             fitting = tuple(streams if self.reads_stream else range(len(phases)))
             # Nothing is delivered to the contract yet, and a local network deploys it anew on each start.
             fitting = fitting[-1:] if self.is_local else fitting

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from difflib import get_close_matches
 from typing import Any
 
+from hourglass.operations.project.allowed_calls import ALLOWED_CALL, parse_allowed_calls
 from hourglass.operations.project.argument_units import SOURCE, SUBSCRIPTION, convert_integer
 
 Parameter = Mapping[str, Any]
@@ -70,6 +71,8 @@ def order_arguments(
 
 def _convert(parameter: Parameter, value: Any, defaults: Defaults, struct: str, path: str) -> Any:
     kind = str(parameter["type"])
+    if struct_name(parameter) == ALLOWED_CALL and kind.endswith("]"):
+        return parse_allowed_calls(value, path)
     if isinstance(value, dict):
         if kind != "tuple":
             raise ValueError(f"`{path}` has type {kind}, which has no named members")

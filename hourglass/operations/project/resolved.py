@@ -9,6 +9,7 @@ from typing import Any
 from hourglass.chain.client import EvmChain
 from hourglass.chain.local_networks import is_local_network
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.project.artifacts import compiled_contract
@@ -23,11 +24,13 @@ from hourglass.operations.project.settings import (
     ContractSpec,
     ProjectConfig,
     contract_name,
+    is_forwarder,
     load_project,
 )
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+from hourglass.workflow.series import sends_calls
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +100,7 @@ class ResolvedProject:
         if not isinstance(spec, dict):
             return contract_name(spec), self._with_stakes(list(spec[1:]))
         with naming_entry(name):
+            spec = self._with_forwarder(name, spec)
             implied = self._implied(name, spec)
             given = _with_phase_number(implied)
             return contract_name(spec), self._with_stakes(
@@ -120,7 +124,21 @@ class ResolvedProject:
                 self.contract(name, spec)
         return self.outlines
 
+    def _with_forwarder(self, name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
+        """Add the contract of a forwarder's entry. Raises ValueError if no phase delivers calls to the forwarder."""
+        if not is_forwarder(spec):
+            return dict(spec)
+        outlines = self.outlines.of_project()
+        phases = [each.definition.phases[n] for each in outlines for n in each.deliveries.get(name, ())]
+        if len(phases) != 1:
+            raise ValueError(
+                f"a forwarder serves one phase, but {len(phases)} deliver to it: give one phase that returns a Call "
+                f'`deliver_to=contract_address("{name}")`'
+            )
+        return {CONTRACT_KEY: STREAM_FORWARDER if sends_calls(phases[0]) else RESULT_FORWARDER, **spec}
+
     def _implied(self, name: str, spec: Mapping[str, Any]) -> ImpliedArguments:
+        spec = self._with_forwarder(name, spec)
         return ImpliedArguments(
             name,
             compiled_contract(self.folder, spec[CONTRACT_KEY]).contract.constructor_inputs,

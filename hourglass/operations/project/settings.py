@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field, model_validator
 
+from hourglass.operations.project.allowed_calls import CALLS_KEY
 from hourglass.operations.project.dev_settings import DevConfig
 from hourglass.operations.project.feed_settings import FeedConfig
 from hourglass.operations.project.funding_settings import FundingConfig
@@ -26,13 +27,21 @@ CONTRACT_KEY = "contract"
 """The key that names the Solidity contract. It is a keyword of Solidity, so no parameter has this name."""
 
 
+def is_forwarder(spec: object) -> bool:
+    """Return True for an entry with `calls` and no `contract`. Its phase decides which built-in forwarder it is."""
+    return isinstance(spec, dict) and CALLS_KEY in spec and CONTRACT_KEY not in spec
+
+
 def _check_contract_spec(spec: object) -> object:
-    if (isinstance(spec, list | tuple) and spec) or (
-        isinstance(spec, dict) and spec.get(CONTRACT_KEY) and isinstance(spec[CONTRACT_KEY], str)
+    if (
+        (isinstance(spec, list | tuple) and spec)
+        or (isinstance(spec, dict) and spec.get(CONTRACT_KEY) and isinstance(spec[CONTRACT_KEY], str))
+        or is_forwarder(spec)
     ):
         return spec
     raise ValueError(
-        "expected the Solidity contract and its arguments, such as {contract: Till, owner: $owner}"
+        "expected the Solidity contract and its arguments, such as {contract: Till, owner: $owner}, or a "
+        "forwarder's `calls`"
     )
 
 
@@ -40,7 +49,7 @@ ContractSpec = Annotated[tuple[Any, ...] | dict[str, Any], BeforeValidator(_chec
 
 
 def contract_name(spec: ContractSpec) -> str:
-    """Return the Solidity contract of an entry, whether its arguments are named or listed."""
+    """Return the Solidity contract of an entry that is not a forwarder, whether its arguments are named or listed."""
     return str(spec[CONTRACT_KEY] if isinstance(spec, dict) else spec[0])
 
 
@@ -72,6 +81,7 @@ class ProjectConfig(StrictModel):
     $ecdsa_verifier and $source_chain_id come from the network. $owner is the chain's entry in `owners`, and
     $no_payload and $any_payload are the payload hashes with which a consumer accepts an empty payload or any.
     $POLICY.min_stake is a policy's `min_stake`, or 1 if it has none.
+    An entry with `calls` and no `contract` is a forwarder, which may make only the listed calls.
     For a bytes32, keccak(TEXT) is the hash of a text, such as a workflow's name.
     For bytes, selector(pause()) is the selector of a function.
     For an integer, decimals(FILE:PHASE) is the `decimals` of a phase, as in decimals(workflow.py:price).

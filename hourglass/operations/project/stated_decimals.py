@@ -8,7 +8,7 @@ from typing import NamedTuple
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.named_arguments import find_stated, setting_name
-from hourglass.operations.project.settings import contract_name, load_project, resolve_spec
+from hourglass.operations.project.settings import contract_name, is_forwarder, load_project, resolve_spec
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, read_addresses, unrecorded_lookups
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
@@ -56,7 +56,7 @@ def read_literal_decimals(folder: Path, chain_id: int, *, is_source: bool) -> di
         return {}
     contracts, found = project.contracts if is_source else project.destination_contracts, {}
     for name, address in read_addresses(folder, chain_id).items():
-        if name not in contracts:
+        if name not in contracts or is_forwarder(contracts[name]):
             continue
         spec = contracts[name]
         with suppress(ConfigError):

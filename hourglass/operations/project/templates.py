@@ -70,11 +70,11 @@ def write_project(folder: Path, template: str) -> None:
 def _add_contracts(folder: Path) -> None:
     """Install the Solidity library, and copy the sources and Foundry artifacts of the project's contracts."""
     # Import lazily, so that `hourglass demo` can start its network before pydantic is loaded.
-    from hourglass.operations.project.settings import contract_name, load_project
+    from hourglass.operations.project.settings import contract_name, is_forwarder, load_project
 
     project = load_project(folder)
     specs = *project.all_contracts.values(), *project.destination_contracts.values()
-    names = set(map(contract_name, specs))
+    names = {contract_name(spec) for spec in specs if not is_forwarder(spec)}
     # A template can also name a bundled contract, such as TrustPolicy, which the project does not compile.
     artifacts = {
         path.relative_to(ARTIFACTS).with_suffix(".sol").as_posix(): path

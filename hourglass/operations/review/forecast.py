@@ -25,9 +25,9 @@ from hourglass.operations.review.monthly_costs import (
     idle_duration_s,
 )
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import MAX_CONSUMER_GAS, WorkflowDefinition
 from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
-from hourglass.workflow.series import alarm_plan_of, interval_of
+from hourglass.workflow.series import alarm_plan_of, interval_of, sends_calls
 
 RUNNING_UNIT_WEI = 10**13
 """`VaultLedger.RUNNING_UNIT`."""
@@ -133,9 +133,10 @@ def forecast(
         spike.running(loads, with_spare=True),
     )
     heartbeats_gas = sum(load.idle_day.feed_gas for load in loads)
-    update_gas = sum(load.action.feed_gas for load in loads)
+    update_gas = sum(load.update_gas() for load in loads)
     feed_budget = max(
-        update_gas * DAY_S // BUSY_GAP_S * dear.gas_price, max(heartbeats_gas, update_gas) * spike.gas_price
+        update_gas * DAY_S // BUSY_GAP_S * dear.gas_price,
+        max(heartbeats_gas, sum(load.update_gas(MAX_CONSUMER_GAS) for load in loads)) * spike.gas_price,
     )
     # Nothing is spent before an idle day's first start, unless the day has several.
     idle_starts = sum(load.idle_starts for load in loads)
@@ -149,7 +150,7 @@ def forecast(
         now.balance(loads),
         spike.balance(loads),
         heartbeats_gas * now.gas_price,
-        max(load.action.feed_gas for load in loads) * now.gas_price,
+        max(load.update_gas() for load in loads) * now.gas_price,
         _round_up(round(feed_budget * ADVICE_MARGIN)),
         (default_event_limit(tariff.storage),) * sum(service.event_schedules for service in services),
         EVENT_START.gas_at_prices(tariff.storage) * now.gas_price,
@@ -211,6 +212,11 @@ class _Load:
         locked_fees = terms.most_fees(definition) - terms.phase_fee * len(definition.phases) + phase_fees
         whole = Cost(execution.gas, phase_fees, execution.results, execution.deliveries)
         return cls(definition, idle, starts, action, busy, whole, concurrent, locked_fees, day_fees)
+
+    def update_gas(self, assumed_gas: int = CONSUMER_GAS) -> int:
+        """Return what a gas deposit pays for in an action, if forwarded calls use this much of their gas limit."""
+        forwarders = (phase.consumer for phase in self.definition.phases if sends_calls(phase))
+        return self.action.feed_gas + sum(min(each.gas_limit, assumed_gas) for each in forwarders if each)
 
 
 @dataclass(frozen=True, slots=True)

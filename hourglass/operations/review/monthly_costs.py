@@ -14,7 +14,7 @@ from hourglass.chain.fees.measured_gas import AT_COST_RESULT, AT_COST_STREAM, SP
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.transactions.measured_gas import PAID_RESULT, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
-from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, FEED_UPDATE
+from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER, FEED_UPDATE
 from hourglass.extensions.fees.earlier.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.measured_gas import PAID_START, SCHEDULED_START
@@ -23,7 +23,7 @@ from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
-from hourglass.workflow.series import alarm_plan_of, decode_continuous_metadata, tick_schedule_of
+from hourglass.workflow.series import alarm_plan_of, decode_continuous_metadata, sends_calls, tick_schedule_of
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import evaluate_from_results
 from hourglass.workflow.value_codecs import BOOL, INT
@@ -109,8 +109,11 @@ def estimate_month(
         action += fixed + Cost(_closing_gas(tariff))
     for stream in streams:
         rule = decode_continuous_metadata(stream.metadata).deliver_when
+        if sends_calls(stream):
+            action_gas = ACTION.gas_at_prices(tariff.storage) if stream.consumer is not None else 0
+            action += Cost(action_gas, feed_gas=action_gas)
         # A rule without `deliver_to` is for a feed that the project file declares.
-        if stream.consumer is not None or (rule and not stream.remote_consumers):
+        elif stream.consumer is not None or (rule and not stream.remote_consumers):
             update_gas = FEED_UPDATE.gas_at_prices(tariff.storage)
             update = Cost(update_gas, feed_gas=update_gas)
             action += update
@@ -142,8 +145,8 @@ def warn_about_idle_runs(workflow: Workflow, month: MonthlyCosts | None) -> Iter
         remedy = 'Give the stream a longer `timeout`, such as "2d".'
     else:
         remedy = (
-            "Check off-chain instead, in a stream with `until=True`, and act in a phase with `when=found(…)`, as the "
-            "`keeper` template does. For a price feed, use a stream with `deliver_when`."
+            "Check off-chain instead: with `watch`, as the `keeper` template does, or in a stream with `until=True` "
+            "and a phase with `when=found(…)`. For a price feed, use a stream with `deliver_when`."
         )
     idle = f"Even if it never acts, it runs {month.executions:,} times a month, for {format_gas(month.idle.gas)}."
     yield Finding(Severity.WARNING, RULE, f"{idle} {remedy}")
