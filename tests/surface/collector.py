@@ -295,7 +295,7 @@ def _sample_entries(path: str, value: Any) -> Entries:
 
 def abis() -> Entries:
     """Constructors, functions, events and errors of the contracts that the package ships."""
-    for path in Path("hourglass").glob("**/abi/*.json"):
+    for path in (path for path in Path("hourglass").glob("**/abi/*.json") if "templates" not in path.parts):
         for item in json.loads(path.read_bytes())["abi"]:
             inputs = item.get("inputs", ())
             key = f"{path.stem} {item['type']} {item.get('name', '')}({_parameters(inputs, named=False)})"
