@@ -19,6 +19,7 @@ from hourglass.workflow.chain_reads import ChainReadError
 from hourglass.workflow.definition_warnings import find_definition_warnings
 from hourglass.workflow.observation_limits import observation_limit
 from hourglass.workflow.phase_tolerance import find_deviation, signers_vouch_for_value
+from hourglass.workflow.release import with_release
 from hourglass.workflow.schedules import Overlap
 from hourglass.workflow.series import TickValue, decode_continuous_metadata, sends_calls, tick_schedule_of
 from hourglass.workflow.streams import StreamFormat, StreamValue
@@ -64,6 +65,13 @@ def test_a_watch_is_an_exact_stream_at_a_shared_block_whose_executions_overlap()
     assert schedule.overlap is Overlap.START
     assert ticks.last_window_end >= schedule.interval_s + 240
     assert find_definition_warnings(workflow, definition) == ()
+
+
+def test_a_released_watch_still_sends_calls_at_its_depth() -> None:
+    watch(workflow=(workflow := new_workflow()))
+    (phase,) = with_release(workflow.compile(), bytes(range(32))).phases
+    assert sends_calls(phase)
+    assert decode_continuous_metadata(phase.metadata).depth == 3
 
 
 def test_two_watches_share_one_schedule_but_not_one_forwarder() -> None:
