@@ -37,7 +37,7 @@ async def confined_cases(
         await probe_sandbox()
     except ConfigError as error:
         unavailable(f"needs the sandbox: {error.detail}")
-    await asyncio.to_thread(folder.mkdir)
+    await asyncio.to_thread(folder.mkdir, exist_ok=True)
     (folder / "workflow.py").write_text(WORKFLOW + source)
     confinement = Confinement((folder,), packages, Quota(), (), folder)
     async with PythonPerformer.start(
