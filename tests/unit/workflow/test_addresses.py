@@ -45,7 +45,7 @@ def returned(types: str, value: Any) -> Any:
 
 
 def given_forms(raw: bytes) -> list[Any]:
-    event = logged(raw, "Paid(address indexed,address)", raw, raw)
+    event = logged(Address(raw), "Paid(address indexed,address)", raw, raw)
     context = context_for(later, results={token: str(Address(raw))}, operator=raw)
     forms = [
         returned("address", raw),
@@ -61,7 +61,7 @@ def given_forms(raw: bytes) -> list[Any]:
         Address.parse("0x" + raw.hex()),
         decode_struct(Holder, encode_struct(Holder(Address(raw)))).account,
     ]
-    return forms + pickle.loads(pickle.dumps(forms))
+    return [*forms, *pickle.loads(pickle.dumps(forms))]
 
 
 def written_forms(raw: bytes) -> list[Any]:
@@ -106,7 +106,7 @@ def test_each_form_keeps_the_hash_on_which_earlier_programs_rely() -> None:
 
 async def test_a_returned_address_equals_the_project_s_address() -> None:
     with unrecorded_lookups():
-        weth = contract_address("Weth")
+        weth: Any = contract_address("Weth")
     result = await token.handler(context_for(token, chain={LOW: {"token0()(address)": weth}}))
     assert result == weth
     assert weth == "0x" + weth.hex()

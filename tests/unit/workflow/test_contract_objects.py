@@ -149,7 +149,7 @@ def test_an_overload_is_chosen_by_type_name_or_signature_and_never_guessed() -> 
 
 def test_keywords_and_the_names_of_attributes_stay_callable() -> None:
     assert lender.pass_(count=2).data == lender["pass"](2).data == calldata("pass(uint256)", ["uint256"], 2)
-    odd = contract(VAULT, ["address()(uint256)", "_abi()(uint256 count, uint256 index)"])
+    odd: Any = contract(VAULT, ["address()(uint256)", "_abi()(uint256 count, uint256 index)"])
     assert odd["address"]().data == keccak(b"address()")[:4]
     values = odd["_abi"]().decode_result(encode(["uint256"] * 2, [4, 5]))
     assert (values.count, values.index, odd.address) == (4, 5, VAULT)

@@ -148,7 +148,10 @@ async def test_a_contract_of_another_chain_is_never_read_on_the_source_chain() -
             await ctx.chain.events(remote, remote.Paid, since=1)
         return bool(await ctx.chain.read(remote.paused()) and await ctx.chain.call(remote, "paused()(bool)"))
 
-    mocks = {"chain": {vault: {"paused": False}}, "chains": {8453: {remote: {"paused": True}}}}
+    mocks: dict[str, Any] = {
+        "chain": {vault: {"paused": False}},
+        "chains": {8453: {remote: {"paused": True}}},
+    }
     assert await check.handler(context_for(check, **mocks))
 
 
