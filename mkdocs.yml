@@ -81,6 +81,7 @@ nav:
       - Services:
           - developers/start-a-project.md
           - developers/keepers.md
+          - developers/alarms.md
           - developers/write-a-service.md
           - developers/read-the-chain.md
           - developers/schedules.md
@@ -167,6 +168,7 @@ nav:
           - Trigger conditions: reference/triggers.md
           - reference/handlers.md
           - reference/contract-objects.md
+          - reference/forwarders.md
           - reference/stream-behaviour.md
           - reference/project-file.md
           - reference/service-health.md

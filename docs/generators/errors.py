@@ -115,6 +115,8 @@ SECTIONS = (
             "consumers/LatestRound.sol",
             "consumers/GuardedStream.sol",
             "consumers/KeyedFeed.sol",
+            "consumers/AllowedCalls.sol",
+            "consumers/StreamForwarder.sol",
             "libraries/KeyedProofs.sol",
             "interfaces/IPythPrices.sol",
             "interfaces/IPythFeeds.sol",

@@ -112,6 +112,8 @@ SECTIONS = (
     Section("GuardedStreamFeed", (*CHAINLINK, *GUARDED_STREAM, "consumers/GuardedStreamFeed.sol")),
     Section("KeyedFeed", ("consumers/KeyedFeed.sol", *GUARDED_STREAM, "interfaces/IPythFeeds.sol")),
     Section("KeyedFeedAdapter", CHAINLINK),
+    Section("StreamForwarder", ("consumers/StreamForwarder.sol", "consumers/AllowedCalls.sol")),
+    Section("ResultForwarder", ("consumers/AllowedCalls.sol", *CONSUMER)),
     Section("FixedCall", ("consumers/FixedCall.sol", *CONSUMER)),
     Section("RemotePriceFeed", ("consumers/RemotePriceFeed.sol", *CONSUMER), "PriceFeed"),
     Section("RemoteFixedCall", ("consumers/RemoteFixedCall.sol", *CONSUMER), "FixedCall"),

@@ -54,7 +54,7 @@ async def follow_guide(reader: SepoliaReader) -> None:
     assert not reader.before
     assert_deposits_reach_the_avs_strategy(reader)
     assert_machines_share_no_files(reader)
-    assert "deploy GuardedUpkeep to 0x" in reader.output_of("hourglass deploy contracts")
+    assert "deploy StreamForwarder to 0x" in reader.output_of("hourglass deploy contracts")
     assert not re.findall(r"^!.*", reader.output_of("hourglass release publish"), re.MULTILINE)
 
 

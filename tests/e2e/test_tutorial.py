@@ -129,7 +129,7 @@ def test_a_fresh_installation_runs_the_tutorials_keeper_and_publishes_it(
     terminal.run(create)
     with terminal.running(serve) as network:
         wait_for_output(network, re.escape(blocks(TUTORIAL, "text")[0].strip()))
-        eventually_blocking(lambda: "COMPLETED" in terminal.run(inspect), "a completed execution")
+        eventually_blocking(lambda: "acted through" in terminal.run(inspect), "the action in the status")
         assert "An idle month" in terminal.run(test)
         follow_production_guide(terminal)
 

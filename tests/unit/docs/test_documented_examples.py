@@ -78,8 +78,13 @@ def with_blocks(*marked: str) -> pytest.MarkDecorator:
 
 
 @with_blocks("python")
-def test_the_python_of_a_page_runs_as_it_stands_there(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_python_of_a_page_runs_as_it_stands_there(
+    page: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     module = ModuleType("page")
+    if any("abi/Target.json" in block.text for block in blocks(page, "python")):
+        write_project(tmp_path / "keeper", "keeper")
+        monkeypatch.chdir(tmp_path / "keeper")
     earlier = blocks(CONTINUES[page], "python") if page in CONTINUES else ()
     for block in (*earlier, *blocks(page, "python")):
         code = compile("\n" * (block.line - 1) + block.text, str(block.page), "exec")
