@@ -15,6 +15,7 @@ import pytest
 import yaml
 from closed_port import CLOSED_URL
 from commands import local_network, run
+from earlier_templates import write_guarded_upkeep_project
 from forked import hourglass_program
 from waiting import TIMEOUT_S, eventually
 from webhook_receiver import TOKEN, open_pager
@@ -100,10 +101,13 @@ def create_distant_schedule(shell, workflow):
 
 
 def create_project(folder, template, *edits):
-    assert run("new", "service", "--template", template, cwd=folder).returncode == 0
     project = folder / "service"
     if template == "keeper":
+        # This form has a start, a result and a delivery for each action. test_keepers.py covers `watch`.
+        write_guarded_upkeep_project(project)
         (project / "story.py").unlink()
+    else:
+        assert run("new", "service", "--template", template, cwd=folder).returncode == 0
     code = (project / "workflow.py").read_text("utf-8")
     for old, new in edits:
         assert old in code

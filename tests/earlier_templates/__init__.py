@@ -1,8 +1,9 @@
 """The templates' project files from before they had named arguments, as existing projects still have them."""
 
+import shutil
 from pathlib import Path
 
-from hourglass.operations.project.templates import NAME_PLACEHOLDER, write_project
+from hourglass.operations.project.templates import NAME_PLACEHOLDER, _add_contracts, write_project
 
 
 def write_earlier_project(folder: Path, template: str) -> None:
@@ -11,3 +12,10 @@ def write_earlier_project(folder: Path, template: str) -> None:
     for file in (Path(__file__).parent / template).iterdir():
         text = file.read_text("utf-8").replace(NAME_PLACEHOLDER, folder.name)
         (folder / file.name.removesuffix(".txt")).write_text(text, "utf-8")
+    _add_contracts(folder)
+
+
+def write_guarded_upkeep_project(folder: Path) -> None:
+    """Create the keeper from before `watch`: a stream with `until`, and a `GuardedUpkeep` with named arguments."""
+    write_earlier_project(folder, "keeper")
+    shutil.copyfile(Path(__file__).with_name("guarded_upkeep.yaml"), folder / "hourglass.yaml")

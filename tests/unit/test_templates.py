@@ -9,7 +9,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 import pytest
-from earlier_templates import write_earlier_project
+from earlier_templates import write_earlier_project, write_guarded_upkeep_project
 from guides import blocks, uncomment_funding
 
 from hourglass.certificate.digests import definition_hash
@@ -26,7 +26,7 @@ from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.resolved import ResolvedProject
-from hourglass.operations.project.settings import contract_name, load_project
+from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import NAME_PLACEHOLDER, TEMPLATES, templates, write_project
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
 from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF
@@ -87,7 +87,12 @@ def creation_codes(folder: Path) -> dict[str, bytes]:
 def test_a_template_deploys_the_same_contracts_as_its_earlier_positional_file(
     template: str, tmp_path: Path
 ) -> None:
-    write_project(new := tmp_path / "new" / "my-service", template)
+    if (
+        template == "keeper"
+    ):  # The template has a forwarder now, so its last form with a consumer is compared.
+        write_guarded_upkeep_project(new := tmp_path / "new" / "my-service")
+    else:
+        write_project(new := tmp_path / "new" / "my-service", template)
     write_earlier_project(earlier := tmp_path / "earlier" / "my-service", template)
     expected = creation_codes(earlier)
     assert expected["Policy"]
@@ -123,13 +128,24 @@ def test_the_oracles_declared_feed_has_the_terms_and_the_stream_of_the_earlier_o
     assert len({definition_hash(Outlines(folder).find("").definition) for folder in (new, earlier)}) == 1
 
 
-@pytest.mark.parametrize("template", sorted({*templates()} - {"blank", "price-oracle"}))
+@pytest.mark.parametrize("template", sorted({*templates()} - {"blank", "keeper", "price-oracle"}))
 def test_its_consumer_pins_the_phase_that_delivers_to_it(template: str, tmp_path: Path) -> None:
     write_project(folder := tmp_path / "my-service", template)
     ((name, spec),) = load_project(folder).contracts.items()
     _, ((_, _, workflow, policy, phase, *_), *_) = resolve(folder).contract(name, spec)
     definition = load_workflow(str(folder / "workflow.py")).compile()
     assert (list(definition.consumers), workflow, policy) == ([phase], definition.name, "$Policy")
+
+
+def test_the_keepers_forwarder_pins_its_stream_and_allows_only_the_upkeep(tmp_path: Path) -> None:
+    write_project(folder := tmp_path / "my-service", "keeper")
+    contract, (source, _, policy, max_age_s, calls) = resolve(folder).contract(
+        "Forwarder", load_project(folder).contracts["Forwarder"]
+    )
+    (phase,) = load_workflow(str(folder / "workflow.py")).compile().consumers
+    assert (contract, policy, max_age_s) == ("StreamForwarder", "$Policy", 120)
+    assert source[2:6] == ["$creator", keccak(b"my-service"), phase, keccak(b"")]
+    assert calls == [["$Target", ["performUpkeep(bytes)"]]]
 
 
 @pytest.mark.parametrize("template", templates())
@@ -140,7 +156,7 @@ def test_its_workflow_has_a_policy_and_a_sandbox_and_every_consumer_is_guarded(
     project = load_project(folder)
     assert resolve(folder).policy("Policy").workflow == "my-service"
     assert project.dev.sandbox
-    names = map(contract_name, project.contracts.values())
+    names = [resolve(folder).contract(name, spec)[0] for name, spec in project.contracts.items()]
     assert [name for name in names if is_unguarded_consumer(compiled_contract(folder, name).contract)] == []
 
 

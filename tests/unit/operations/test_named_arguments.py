@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from earlier_templates import write_guarded_upkeep_project
 
 from hourglass import Context, Workflow
 from hourglass.cli.local.dev import network_plan, required_stake_of
@@ -27,7 +28,7 @@ EVENT = 'keeper.on_event(TARGET, "Placed(uint256)")'
 
 @pytest.fixture
 def keeper(tmp_path: Path) -> Path:
-    write_project(tmp_path / "k", "keeper")
+    write_guarded_upkeep_project(tmp_path / "k")
     return tmp_path / "k"
 
 

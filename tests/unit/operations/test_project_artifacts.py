@@ -85,7 +85,7 @@ def test_of_several_contracts_of_one_name_a_test_double_is_never_taken(tmp_path:
     with pytest.raises(ConfigError, match=r"write src/Second\.sol:Till or src/Till\.sol:Till\."):
         compiled_contract(tmp_path, "Till")
     assert compiled_contract(tmp_path, "Second.sol:Till").contract.bytecode == b"\x03"
-    with pytest.raises(ConfigError, match="an interface or an abstract contract"):
+    with pytest.raises(ConfigError, match="an interface, an abstract contract"):
         compiled_contract(tmp_path, "ITill.sol:Till")
 
 

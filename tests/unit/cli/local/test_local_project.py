@@ -15,7 +15,7 @@ async def play(chain):
     chain.say("Somebody votes.")
     raise TimeoutError("nobody counts")
 """
-NETWORK = cast("Any", SimpleNamespace(anvil=SimpleNamespace(rpc=None, accounts=(), block_s=0)))
+NETWORK = cast("Any", SimpleNamespace(upstream=None, anvil=SimpleNamespace(rpc=None, accounts=(), block_s=0)))
 
 
 async def test_a_story_that_fails_is_told_with_its_line_and_ends_no_network(tmp_path: Path) -> None:
