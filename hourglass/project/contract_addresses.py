@@ -193,6 +193,15 @@ def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:
         ) from error
 
 
+def read_all_addresses(folder: Path) -> list[dict[str, Address]]:
+    """Return the project's contracts on each chain. Raises DefinitionError for a file that can't be read."""
+    read_addresses(folder, LOCAL_CHAIN)  # This checks the file's form.
+    chains = (
+        json.loads(decode_text((folder / ADDRESSES).read_bytes())) if (folder / ADDRESSES).is_file() else {}
+    )
+    return [read_addresses(folder, int(key)) for key in chains if key.isascii() and key.isdecimal()]
+
+
 @contextmanager
 def temporary_addresses(folder: Path, chains: Mapping[int, dict[str, Address]]) -> Iterator[None]:
     """Replace these chains' entries in `addresses.json` during the block, and remove them afterwards."""

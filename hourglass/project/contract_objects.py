@@ -8,6 +8,7 @@ from hourglass.errors import DefinitionError
 from hourglass.project.contract_addresses import find_caller_project, look_up_address
 from hourglass.secrets.files import decode_text
 from hourglass.workflow.abi_json import AbiSource, read_declarations
+from hourglass.workflow.abi_signatures import FunctionSignature
 from hourglass.workflow.calls import Contract
 from hourglass.workflow.contract_abi import ContractAbi
 from hourglass.workflow.identifiers import Address, strip_chain_prefix, to_address
@@ -16,6 +17,8 @@ MAX_ABI_FILE_BYTES = 16 * 2**20
 ABI_FILE_SUFFIXES = (".json", ".abi", ".sol")
 requested_abi_files: set[Path] = set()
 """The files that the most recently loaded workflow read. A build checks that the bundle has them."""
+loaded_declarations: dict[tuple[str, str], FunctionSignature] = {}
+"""Each function and error that `contract` has read, by kind and signature. Commands decode messages with them."""
 
 
 def contract(
@@ -61,7 +64,13 @@ def contract(
         raise DefinitionError(f"{label}: {error}.") from error
     if not declarations:
         raise DefinitionError(f"{label}: the ABI has no function, event or error.")
-    return Contract(address, ContractAbi.of(declarations), chain_id)
+    declared = ContractAbi.of(declarations)
+    for kind, members in (
+        *(("function", each) for each in declared.functions.values()),
+        ("error", declared.errors),
+    ):
+        loaded_declarations.update(((kind, member.signature), member) for member in members)
+    return Contract(address, declared, chain_id)
 
 
 def is_abi_path(text: str) -> bool:

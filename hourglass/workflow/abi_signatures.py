@@ -348,14 +348,15 @@ def describe_revert(data: bytes, errors: Iterable[FunctionSignature] = ()) -> st
             return (
                 f"the call reverted with Panic({values[0]:#04x}): {PANICS.get(values[0], 'an unknown cause')}"
             )
-        return f"the call reverted with {error.declaration.name}{_format_value(values)}"
+        return f"the call reverted with {error.declaration.name}{format_value(values)}"
     return f"the call reverted with 0x{data.hex()}" if data else "the call reverted"
 
 
-def _format_value(value: object) -> str:
+def format_value(value: object) -> str:
+    """Format a decoded value for display, with the names of its fields."""
     if isinstance(value, NamedValues):
-        items = zip(value._fields, map(_format_value, value), strict=True)
+        items = zip(value._fields, map(format_value, value), strict=True)
         return f"({', '.join(f'{name}={text}' if name else text for name, text in items)})"
     if isinstance(value, list):
-        return f"[{', '.join(map(_format_value, value))}]"
+        return f"[{', '.join(map(format_value, value))}]"
     return f"0x{value.hex()}" if isinstance(value, bytes) else str(value)

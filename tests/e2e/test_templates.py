@@ -17,13 +17,14 @@ pytestmark = pytest.mark.network
 
 EFFECTS = {
     "price-oracle": ("Contracts now read from the feed",),
-    "keeper": ("Forwarder has acted on `perform`", "The keeper has closed 2 auctions"),
+    "keeper": ("Forwarder has acted on `upkeep`: Target.performUpkeep(", "The keeper has closed 2 auctions"),
     "security-monitor": ("Guard has acted on `pause`", "next try fails: the vault is paused"),
     "governance": ("Governor has acted on `execute`: 1", "Carol has her 1,000 coins"),
     "yield": ("Treasury has acted on `move`", "coins are in Steady now"),
     "fraud-desk": ("Freezer has acted on `freeze`", "The customer's account is not frozen"),
 }
 """What a contract does, and what comes of it."""
+FAULTS = {"price-oracle": "observed wrong values", "keeper": "computed another call"}
 
 
 @pytest.mark.timeout(3 * TIMEOUT_S)
@@ -66,7 +67,7 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
 def test_its_demo_tells_the_same_and_ends_by_itself(template: str, tmp_path: Path) -> None:
     shown = run("demo", template, cwd=tmp_path)
     assert shown.returncode == 0, shown.stderr
-    fault = "observed wrong values" if template == "price-oracle" else "signed another value"
+    fault = FAULTS.get(template, "signed another value")
     for said in (*EFFECTS[template], f"operator-5 {fault}"):
         assert said in shown.stdout
     assert list(tmp_path.iterdir()) == []

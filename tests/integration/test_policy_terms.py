@@ -23,6 +23,7 @@ from hourglass.project.workflow_files import load_workflow
 __all__ = ["service"]
 
 STRICT = 'operator_set=1, threshold="80%", required_stake=50'
+ON_EVENT = 'keeper.on_event(target, "Placed(uint256)")\n@keeper.immediate(timeout="5m",'
 RELAXED = {
     "threshold": 'operator_set=1, threshold="67%", required_stake=50',
     "min_stake": 'operator_set=1, threshold="80%", required_stake=5',
@@ -153,14 +154,16 @@ async def test_terms_are_checked_and_shown_before_any_gas_is_spent_and_then_stay
     shown = await notes_of(service, "deploy contracts")
     for term in (
         "operator_sets: [1] threshold: 66.67% min_stake: 50 wei delay: 2d list_starters: false",
-        "subscription.phase_index: 1 (perform)",
-        "(only the empty payload) subscription.max_result_age: 10m",
+        "source.phase_index: 0 (upkeep)",
+        "(only the empty payload)",
+        "max_age: 2m calls[0]: 0x",
+        ".performUpkeep(bytes) on $Target",
     ):
         assert term in shown
     deployed = read_addresses(service.folder, chain.chain_id)
     assert {row["contract"]: row["address"] for row in planned} == {n: str(a) for n, a in deployed.items()}
 
-    edit(service, "workflow.py", 'keeper.every("1m")', 'keeper.on_event(TARGET, "Placed(uint256)")')
+    edit(service, "workflow.py", '@keeper.watch(every="1m",', ON_EVENT)
     assert not (await ResolvedProject.read(service.folder, chain)).policy("Policy").list_starters
     warned = await notes_of(service, "deploy contracts")
     assert ("Forwarder at" in warned, "Policy at" in warned) == (True, False)

@@ -26,7 +26,7 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, Receipt
 from hourglass.chain.codec import Contract, canonical_signature, canonical_type, load_contract
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.endpoints.rpc import RpcRefusedError
@@ -39,7 +39,8 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
-from hourglass.operations.project.settings import contract_name, load_project
+from hourglass.operations.project.resolved import ResolvedProject
+from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import ARTIFACTS, templates, write_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.workflow_files import load_workflow
@@ -54,12 +55,15 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.testing.story import calldata
 from hourglass.workflow import abi
+from hourglass.workflow.actions import Action, encode_action
 from hourglass.workflow.alarms import Found, encode_found
+from hourglass.workflow.calls import Call
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Round, Tick
 from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.series import alarm_plan_of
+from hourglass.workflow.series import alarm_plan_of, sends_calls
 from hourglass.workflow.streams import StreamFormat, StreamValue
 
 LAUNCH_GUIDE = "docs/developers/launch.md"
@@ -87,6 +91,7 @@ OPEN_FUNCTIONS = {
     # These act only on a quorum's proof.
     "GuardedStreamFeed": UPDATES,
     "KeyedFeed": UPDATES | PARSERS,
+    "StreamForwarder": {"update"},
     "PaperMarket": {"trade"},
     # These start only what is due, within the schedule's limits.
     "TimedSchedule": {"start"},
@@ -134,8 +139,9 @@ class Service:
         write_project(self.folder, template)
         await self.command("deploy contracts")
         project, self.named = load_project(self.folder), read_addresses(self.folder, self.anvil.chain_id)
+        resolved = await ResolvedProject.read(self.folder, evm(self.world))
         kinds = dict.fromkeys(project.policies, "TrustPolicy") | {
-            name: contract_name(spec) for name, spec in project.contracts.items()
+            name: resolved.contract(name, spec)[0] for name, spec in project.contracts.items()
         }
         self.contracts |= {self.named[name]: kind for name, kind in kinds.items()}
         await self.command(f"workflow register {file}")
@@ -210,14 +216,22 @@ class Feed:
         await service.world.advance(1)
         await service.world.send(build_update_call(self.address, await self.prove(price, table)))
 
-    async def prove(self, price: int, table: OperatorTable | None = None) -> StreamProof:
+    async def act(self, action: Action, table: OperatorTable | None = None) -> Receipt:
+        """Submit a signed action to a forwarder."""
+        await self.service.world.advance(1)
+        return await self.service.world.send(build_update_call(self.address, await self.prove(action, table)))
+
+    async def prove(self, price: int | Action, table: OperatorTable | None = None) -> StreamProof:
         chain, workflow = self.service.world.chain, await self.service.workflow(self.workflow)
         table, tree = (
             table or await self.service.table(),
-            self._tree(price) if self.kind == "KeyedFeed" else None,
+            self._tree(price) if self.kind == "KeyedFeed" and isinstance(price, int) else None,
         )
         value, format = (
-            (price.to_bytes(32, "big"), StreamFormat.WITH_DEFINITION)
+            (
+                encode_action(price) if isinstance(price, Action) else price.to_bytes(32, "big"),
+                StreamFormat.WITH_DEFINITION,
+            )
             if tree is None
             else (tree.root, StreamFormat.KEYED)
         )
@@ -236,6 +250,13 @@ class Feed:
     @staticmethod
     def _tree(price: int) -> KeyedTree:
         return KeyedTree.from_mapping({"ETH/USD": (price, 0)})
+
+
+async def upkeep_action(service: Service) -> Action:
+    """Return an action for the keeper template, observed at the head block, that closes no auction."""
+    head, data = await service.world.chain.head(), abi.encode(["uint256[]"], [[]])
+    call = Call(service.named["Target"], calldata("performUpkeep(bytes)", data))
+    return Action((call,), service.named["Forwarder"], head.number, head.hash, 500_000)
 
 
 def without_projects(folders: list[str]) -> list[str]:
@@ -358,7 +379,13 @@ async def test_a_template_survives_a_third_party_and_an_ejected_quorum(
     world, ejected, running = service.world, await service.table(), await service.execute()
     await service.eject_quorum()
     # `blank` has no consumer, and the next test covers feeds.
-    for phase in load_workflow("workflow.py").compile().consumers:
+    for phase in (definition := load_workflow("workflow.py").compile()).consumers:
+        if sends_calls(definition.phases[phase]):
+            forwarder = Feed(service, service.named["Forwarder"], NAME)
+            await world.advance(1)
+            with pytest.raises(RevertedError, match="TableBeforeResume"):
+                await forwarder.act(await upkeep_action(service), ejected)
+            continue
         # The operators can still certify the execution that uses their table. These results meet its conditions.
         with pytest.raises(RevertedError, match="StartedBeforeResume"):
             await service.deliver(running, phase, 1, earlier=100 if template == "fraud-desk" else 1)

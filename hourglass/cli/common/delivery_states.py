@@ -16,12 +16,14 @@ from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import is_delivery_complete
 from hourglass.extensions.delivery.status_client import fetch_deliveries, fetch_feeds, fetch_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig, read_access_token
+from hourglass.operations.project.call_names import CallNames, needs_names
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.series import sends_calls
 
 DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
@@ -92,15 +94,24 @@ class DeliveryState:
 class FeedDelivery(DeliveryState):
     """The state of a stream's feed. `is_delivered` is True if the feed needs no update."""
 
+    sends_calls: bool = False
+    """True for the forwarder of a `watch`."""
+
     def __str__(self) -> str:
         feed = f"{self.consumer} on chain {self.chain_id}"
+        if self.sends_calls and self.error:
+            return f"not forwarded by {feed}: {self.error.rstrip('.')}"
+        if self.sends_calls:
+            return (
+                f"forwarded when due by {feed}" if self.is_delivered else f"about to be forwarded by {feed}"
+            )
         if self.error:
             return f"not updated in {feed}: {self.error.rstrip('.')}"
         return f"kept up to date in {feed}" if self.is_delivered else f"about to be updated in {feed}"
 
     def describe(self, phase: int) -> str:
         """Return the sentence that `hourglass why` prints for this feed."""
-        return f"The value of phase {phase} is {self}."
+        return f"The {'action' if self.sends_calls else 'value'} of phase {phase} is {self}."
 
 
 DeliveryStatesByPhase = dict[int, tuple[DeliveryState, ...]]
@@ -152,8 +163,15 @@ async def read_delivery_states(
         and execution.status is ExecutionStatus.RUNNING
     ):
         for phase, feed in await asyncio.to_thread(_fetch_feed_deliveries, network, execution_id):
+            feed = replace(feed, sends_calls=sends_calls(phases[phase]))
             all_states[phase] = (*all_states.get(phase, ()), feed)
-    return all_states
+    if not any(needs_names(state.error) for states in all_states.values() for state in states):
+        return all_states
+    names = CallNames.of_project()
+    return {
+        phase: tuple(replace(state, error=names.explain(state.error)) for state in states)
+        for phase, states in all_states.items()
+    }
 
 
 def _fetch_feed_deliveries(

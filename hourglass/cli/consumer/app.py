@@ -14,6 +14,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.policy_fields import describe_bounds, describe_guard, describe_policy
 from hourglass.cli.common.progress import show_progress
+from hourglass.cli.consumer.forwarders import read_forwarder_fields
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
@@ -58,7 +59,7 @@ async def consumer(
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Inspect a consumer contract: a price feed's latest answer, a guard's call, or a starter's workflow.
+    """Inspect a consumer contract: a feed's latest answer, a forwarder's or guard's calls, or a starter's workflow.
 
     Also shows its trust policy, guard and bounds, and whether the contract lacks a permission or ether.
     For a custom contract that extends ResultConsumer, shows the workflow creator whose results it accepts.
@@ -88,6 +89,8 @@ async def consumer(
             fields |= await _read_trusted_quorum(contract, remote)
     if key and output is not Format.json:
         fields["values"] = "\n".join(_format_key(*item) for item in fields["values"].items())
+    for name in {"allowed calls", "last calls"}.intersection(fields if output is not Format.json else ()):
+        fields[name] = "\n".join(fields[name])
     if output is not Format.json and "policy" in fields and kind in GUARDED_NAMES:
         fields["contract"] = GUARDED_NAMES[kind]
     show_record(output, fields)
@@ -116,6 +119,10 @@ async def _read_consumer(chain: EvmChain, address: Address, kind: ConsumerKind) 
             fields |= await _read_fixed_call(chain, address)
         case ConsumerKind.WORKFLOW_STARTER:
             fields |= await _read_starter(chain, address)
+        case ConsumerKind.STREAM_FORWARDER:
+            fields |= await read_forwarder_fields(chain, address, kind) | await _read_quorum(chain, address)
+        case ConsumerKind.RESULT_FORWARDER:
+            fields |= await read_forwarder_fields(chain, address, kind)
         case _:
             return fields
     return {"contract": kind.value} | fields

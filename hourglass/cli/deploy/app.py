@@ -334,7 +334,7 @@ async def contracts(
     references = await read_references(source, payer.address, deliveries_address, payer.chain)
     resolved = await ResolvedProject.read(folder, source, payer.chain, outlines)
     for name, address in changed_contracts(folder, payer.chain.chain_id, references, resolved).items():
-        print_note(f"! {changed_contract_message(name, address)}")
+        print_note(f"! {changed_contract_message(name, address, resolved.config)}")
     rows = [
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}
         for contract in deployed

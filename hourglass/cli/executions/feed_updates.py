@@ -10,6 +10,7 @@ from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.common.screen import print_note
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.forwarder import is_due, read_forwarder
 from hourglass.extensions.delivery.contracts.stream_feed import (
     SINGLE,
@@ -22,6 +23,7 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
     read_prices,
 )
 from hourglass.operations.payer import Payer
+from hourglass.operations.project.call_names import CallNames
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.actions import decode_action
@@ -105,6 +107,8 @@ class FeedUpdater:
                 await self.payer.send(build_update_call(self.feed, proof), "Making the calls")
                 return proof
         except ChainError as error:
+            if isinstance(error, RevertedError) and error.reason is Reason.CALL_FAILS and error.data:
+                error.detail = CallNames.of_project().explain(error_text(error.data))
             if self.is_single_run:
                 raise
             print_note(f"Could not make the calls of {proof.signed.time}: {error}")

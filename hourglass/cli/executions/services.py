@@ -25,6 +25,7 @@ from hourglass.extensions.services.health import ServiceHealth, ServiceState
 from hourglass.extensions.services.text import describe_service, describe_state
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.monitoring.config import AlertsConfig
+from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.services.alerting import ServiceAlerts
 from hourglass.operations.services.monitor import (
@@ -95,7 +96,8 @@ async def _open_monitor(context: Context, workflow: str | None, creator: str | N
         # Somebody who asks about a service by name expects it to run.
         services = [each for each in services if each.name == workflow] or [DeclaredService(workflow, 1)]
     stack = await context.enter_resource(AsyncExitStack())
-    return ServiceMonitor(stack, network, services, parse_address_argument(creator) if creator else None)
+    account = parse_address_argument(creator) if creator else None
+    return ServiceMonitor(stack, network, services, account, names=CallNames.of_loaded(project))
 
 
 def open_webhook(url: str, token_file: Path | None) -> Webhook:

@@ -3,7 +3,7 @@
 import json
 import logging
 from collections.abc import Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
@@ -27,15 +27,17 @@ from hourglass.errors import DefinitionError
 from hourglass.operations.arguments import parse_duration_option, select_stream_phase
 from hourglass.operations.connection import Connection
 from hourglass.operations.network_config import read_access_token
+from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.streaming import chosen_keys, verified_proofs
 from hourglass.records.result_text import decode_for_display
 from hourglass.records.sources import Sources
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.actions import decode_action
 from hourglass.workflow.decimals import decimals_of, unscale
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.keyed.tree import values_to_json
 from hourglass.workflow.phase_arguments import parse_threshold
-from hourglass.workflow.series import keyed_plan_of
+from hourglass.workflow.series import keyed_plan_of, sends_calls
 from hourglass.workflow.streams import StreamFormat
 
 POLL_INTERVAL_S = 0.1
@@ -128,6 +130,12 @@ async def stream(
         )
         await updates.check()
 
+    names = (
+        CallNames.of_project(on_chain or chain.chain_id)
+        if sends_calls(registered.definition.phases[index])
+        else None
+    )
+
     async def follow() -> None:
         is_name = workflow == registered.definition.name
         proofs = verified_proofs(
@@ -143,10 +151,10 @@ async def stream(
         async with aclosing(proofs) as proven:
             async for proof in proven:
                 if updates is None:
-                    _print_value(proof, keys, output, decimals)
+                    _print_value(proof, keys, output, decimals, names)
                 elif (sent := await updates.update_if_due(proof)) is not None:
                     submitted_keys = {value.id: keys[value.id] for value in sent.keyed} if keys else keys
-                    _print_value(sent, submitted_keys, output, decimals)
+                    _print_value(sent, submitted_keys, output, decimals, names)
                 if once:
                     return
 
@@ -154,13 +162,21 @@ async def stream(
 
 
 def _print_value(
-    proof: StreamProof, keys: Mapping[bytes, str] | None, output: Format, decimals: int | None = None
+    proof: StreamProof,
+    keys: Mapping[bytes, str] | None,
+    output: Format,
+    decimals: int | None = None,
+    names: CallNames | None = None,
 ) -> None:
-    signed = proof.signed
+    """Print a tick. `names` is given for a `watch`."""
+    signed, calls = proof.signed, None
+    if names is not None:
+        with suppress(ValueError):
+            calls = list(map(names.describe_call, decode_action(signed.value).calls))
     if output is Format.json:
         row = {
             "time": signed.time,
-            **_json_value(proof, keys),
+            **(_json_value(proof, keys) if calls is None else {"value": calls}),
             "count": signed.count,
             "raw": "0x" + signed.value.hex(),
             "proof": "0x" + proof.encode().hex(),
@@ -171,7 +187,7 @@ def _print_value(
             row["decimals"] = decimals
         typer.echo(json.dumps(row))
         return
-    for text in _text_lines(proof, keys, decimals):
+    for text in _text_lines(proof, keys, decimals) if calls is None else calls or ["no call"]:
         print_wrapped(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {text}")
 
 

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import typer
@@ -19,6 +19,7 @@ from hourglass.cli.common.progress import show_progress
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import HourglassError
 from hourglass.operations.arguments import resolve_phase
+from hourglass.operations.project.call_names import CallNames, needs_names
 from hourglass.records.answers import Source
 from hourglass.records.event_log import EventLog
 from hourglass.records.node_logs import LogReader, log_files
@@ -209,6 +210,13 @@ async def _follow_timeline(
 
 
 def _print_entries(entries: Sequence[TimelineEntry], output: Format, cursor: ReadPosition) -> None:
+    # An entry with a result is left as it is, because its bytes can look like revert data.
+    if undecoded := {entry.detail for entry in entries if entry.reason and needs_names(entry.detail)}:
+        names = CallNames.of_project()
+        entries = [
+            replace(entry, detail=names.explain(entry.detail)) if entry.detail in undecoded else entry
+            for entry in entries
+        ]
     if output is Format.json:
         for row in with_cursor([entry.to_row() for entry in entries], cursor):
             typer.echo(json.dumps(row))

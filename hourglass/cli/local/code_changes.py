@@ -20,6 +20,7 @@ from rich.markup import escape
 
 from hourglass.cli.common.screen import out, parse_markup
 from hourglass.cli.local.handler_output import read_new_log_records
+from hourglass.errors import HourglassError
 
 if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork, LocalNode
@@ -112,6 +113,8 @@ class ReloadWatcher:
             if spec in self.schedules:
                 await self._register(spec, spec in redefined)
                 await self._sync_schedules(spec)
+                if spec in redefined and self.schedules[spec] and _needs_restart(self.served[spec]):
+                    await self._restart_streams(spec)
             elif consumers_changed and spec not in redefined and not await self._has_current_consumers(spec):
                 _print_with_time(
                     "The workflow now delivers its results to another contract. Register the change:"
@@ -214,6 +217,19 @@ class ReloadWatcher:
         own_schedules.clear()
         own_schedules.update(created)
 
+    async def _restart_streams(self, spec: str) -> None:
+        """Start the new version now. Operators no longer serve the running one, and its schedule may wait for days."""
+        from hourglass.cli.common.network import load_network
+        from hourglass.cli.local.declared_schedules import restart_streams
+
+        name = self.served[spec].name
+        try:
+            await restart_streams(load_network(self.network.network_file), name, self.schedules[spec])
+        except HourglassError as error:
+            _print_with_time(escape(f"{name} could not be restarted: {error}"))
+        else:
+            _print_with_time(escape(f"{name} has restarted with the new version."))
+
     async def _run_command(self, *arguments: str, as_json: bool = True) -> tuple[bool, str, str]:
         """Run a `hourglass` command in a subprocess, so that the edited files are loaded afresh.
 
@@ -275,6 +291,13 @@ def describe_reload(
         f"{opening} {' '.join(unaffected)} Publish the edit with `hourglass release publish`, or return to your files "
         "with `hourglass workflow register FILE --without-release`."
     )
+
+
+def _needs_restart(workflow: "Workflow") -> bool:
+    """Return True if the workflow's executions only end with time."""
+    from hourglass.workflow.watching import is_watcher
+
+    return (definition := workflow.compile()).has_only_streams and not is_watcher(definition)
 
 
 def _print_register_command(spec: str) -> None:

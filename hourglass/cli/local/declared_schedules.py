@@ -1,5 +1,6 @@
 """Creates and starts the schedules that a workflow's code declares, on a local network."""
 
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
 from hourglass.chain.fees.at_cost import AtCostVault
@@ -8,8 +9,10 @@ from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.feeds import register_with_feeds
 from hourglass.cli.local.funding import fund_workflow
+from hourglass.operations.cancelling import cancel
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.settings import ProjectConfig, load_project
+from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import (
     ScheduleCreator,
@@ -18,6 +21,7 @@ from hourglass.operations.schedules.creating import (
     parse_sponsored_limits,
 )
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.identifiers import Address
 
 if TYPE_CHECKING:
     from hourglass.cli.local.project import LocalProject
@@ -51,3 +55,19 @@ async def start_declared_schedules(
             # Start now, so that someone trying the project does not have to wait for the first occurrence.
             await account.send_owner_call(schedule.address, "startNow")
         return [schedule_row(schedule.overview) for schedule in created]
+
+
+async def restart_streams(network: NetworkConfig, name: str, schedules: Collection[str]) -> None:
+    """Cancel the streams of a workflow's earlier versions, and start its timed schedules now. Raises HourglassError."""
+    async with open_silent_payer(network) as payer:
+        if (latest := await payer.chain.latest_workflow(payer.address, name)) is None:
+            return
+        running = await StreamMover(payer, latest).list_running()
+        for stream in running:
+            if stream.version.version != latest.version and stream.starter != "other":
+                await cancel(payer.chain, payer.sender, stream.start.execution_id)
+        started = {stream.start.initiator for stream in running if stream.version.version == latest.version}
+        account = await open_schedule_account(payer)
+        for schedule in {*map(Address.parse, schedules)} - started:
+            if not (await account.schedules.get_overview(schedule)).is_for_events:
+                await account.send_owner_call(schedule, "startNow")

@@ -34,6 +34,7 @@ from hourglass.records.phase_rows import phase_rows
 from hourglass.testing.forked_nodes import preload
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.series import sends_calls
 
 if TYPE_CHECKING:
     from hourglass.operations.network_config import NetworkConfig
@@ -123,13 +124,12 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
         display = ExecutionDisplay(EventLog(chain), config, workflow)
         with Live(console=out, auto_refresh=False, vertical_overflow="visible") as live:
             async with asyncio.TaskGroup() as group:
-                contracts = project.contracts(network)
                 printed = [0]
                 events_task = group.create_task(
                     print_events(
                         config,
                         [workflow.name],
-                        contracts,
+                        project.call_names(network),
                         _print_indented,
                         display.executions.append,
                         printed.append,
@@ -153,8 +153,10 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
             message = "signed another value than the quorum; the phases completed without it."
             out.print(parse_markup(f"\n[red]{escape(name)}[/red] {message}"))
         # In a stream, a faulty operator signs the agreed value or nothing, so no signature shows its fault.
-        if workflow.compile().has_only_streams:
+        if (definition := workflow.compile()).has_only_streams and not outvoted:
             message = "observed wrong values, which the stake-weighted median ignored."
+            if any(map(sends_calls, definition.phases)):
+                message = "computed another call than the quorum, which acted without it."
             out.print(parse_markup(f"\n[red]{escape(network.agents[-1].name)}[/red] {message}"))
 
 

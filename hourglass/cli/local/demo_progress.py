@@ -12,6 +12,7 @@ from rich.text import Text
 
 from hourglass.reasons import Reason
 from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
+from hourglass.workflow.actions import ACTION
 from hourglass.workflow.authored_phase import Phase
 
 WIDTH = 100
@@ -84,6 +85,8 @@ def _result_cell(row: StatusRow, phase: StatusRow, definition: Phase[Any]) -> Te
     ticks = phase.get("ticks")
     if ticks is None:
         return Text(_format_value(row["result"], definition), style="bold")
+    if definition.value_type is ACTION:
+        return _action_cell(ticks["known"])
     values = {
         tick_row["tick"]: None if tick_row["missed"] else _decode_int(tick_row["value"])
         for tick_row in ticks["known"]
@@ -99,6 +102,18 @@ def _result_cell(row: StatusRow, phase: StatusRow, definition: Phase[Any]) -> Te
         for value in shown
     )
     return Text.assemble((line, "cyan"), (f" {values_present[-1]:,}", "bold"))
+
+
+def _action_cell(known: Sequence[StatusRow]) -> Text:
+    """Return a mark for each check of a `watch`. An action's value is empty if the check found nothing to do."""
+    shown = sorted(known, key=lambda row: row["tick"])[-SHOWN_TICKS:]
+    low, high = SPARKLINE_LEVELS[0], SPARKLINE_LEVELS[-1]
+    line = "".join(
+        MISSED_TICK_MARK if row["missed"] else low if row["value"] == "0x" else high for row in shown
+    )
+    return Text.assemble(
+        (line, "cyan"), (f" {line.count(high)} of {len(line)} checks found work" * bool(line), "bold")
+    )
 
 
 def _format_value(raw: str, definition: Phase[Any]) -> str:

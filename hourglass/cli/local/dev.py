@@ -361,12 +361,13 @@ def _describe_timing(every: str) -> str:
 async def _print_workflow_events(
     network: "LocalNetwork", workflows: Mapping[str, "Workflow"], project: LocalProject | None
 ) -> None:
-    """Print deliveries and failures of executions while the network runs."""
+    """Print deliveries, actions and failures of executions while the network runs."""
     from hourglass.cli.local.event_messages import print_events
+    from hourglass.operations.project.call_names import CallNames
 
-    contracts = {} if project is None else project.contracts(network)
+    known = CallNames.of_loaded() if project is None else project.call_names(network)
     names = [workflow.name for workflow in workflows.values()]
-    await print_events(load_network(network.network_file), names, contracts, _print_with_time)
+    await print_events(load_network(network.network_file), names, known, _print_with_time)
 
 
 def _print_with_time(message: str) -> None:

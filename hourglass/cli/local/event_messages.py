@@ -1,8 +1,8 @@
-"""Prints deliveries and execution failures on a local chain as they happen."""
+"""Prints deliveries, actions and execution failures on a local chain as they happen."""
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
-from contextlib import aclosing
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -13,15 +13,22 @@ from hourglass.chain.past_events import AllEvents
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.cli.common.delivery_states import fetch_delivery_reports
 from hourglass.cli.common.output import format_result
+from hourglass.cli.local.action_messages import ActionMessages, describe_briefly
+from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.project.call_names import CallNames
+from hourglass.workflow.actions import decode_calls
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.series import sends_calls
 
 POLL_INTERVAL_S = 0.2
 """Soon enough for a reader. Polling as often as the nodes do would take a quarter of an idle network's CPU time."""
+ACTION_POLL_INTERVAL_S = 1.0
 
 
 @dataclass(slots=True)
@@ -32,6 +39,7 @@ class EventMessages:
     """The names of the workflows to report."""
     contracts: Mapping[Address, str]
     """The project's contract names, by address."""
+    names: CallNames = field(default_factory=CallNames)
     _running: dict[ExecutionId, tuple[WorkflowId, WorkflowDefinition]] = field(default_factory=dict)
     """Maps each execution to its workflow as registered on-chain. The local workflow file may have been edited since.
     """
@@ -64,7 +72,7 @@ class EventMessages:
                 self._results[event.execution_id, event.phase_index] = event.result
             case Delivered():
                 raw = self._results.pop((event.execution_id, event.phase_index), None)
-                value = "its result" if raw is None else format_result(raw.hex())
+                value = "its result" if raw is None else self._format_result(raw)
                 phase = workflow.phases[event.phase_index].name
                 message = (
                     f"{workflow.name}: {self._contract_name(event.consumer)} has acted on `{phase}`: {value}"
@@ -86,8 +94,15 @@ class EventMessages:
         workflow_id, workflow = self._running[execution]
         consumer = self._consumers[workflow_id, phase]
         consumer_name = "its consumer" if consumer is None else self._contract_name(consumer.account)
-        message = f"{workflow.name}: {consumer_name} refuses `{workflow.phases[phase].name}`: {error}"
+        cause = self.names.explain(error)
+        message = f"{workflow.name}: {consumer_name} refuses `{workflow.phases[phase].name}`: {cause}"
         return f"[red]✗[/red] {escape(message)}"
+
+    def _format_result(self, raw: bytes) -> str:
+        with suppress(ValueError):
+            if calls := decode_calls(raw):
+                return describe_briefly(calls, self.names)
+        return format_result(raw.hex())
 
     def _contract_name(self, contract: Address) -> str:
         return self.contracts.get(contract, str(contract))
@@ -96,7 +111,7 @@ class EventMessages:
 async def print_events(
     network: NetworkConfig,
     workflows: Collection[str],
-    contracts: Mapping[Address, str],
+    names: CallNames,
     print_message: Callable[[str], None],
     on_started: Callable[[ExecutionId], None] = lambda _: None,
     on_printed: Callable[[int], None] = lambda _: None,
@@ -105,16 +120,26 @@ async def print_events(
 
     Calls `on_started` for each new execution, and `on_printed` with the block up to which all events are printed.
     """
-    messages = EventMessages(workflows, contracts)
-    async with EvmChain.connect(network.chain) as chain:
+    messages = EventMessages(workflows, names.contracts, names)
+    async with EvmChain.connect(network.chain) as chain, AsyncExitStack() as stack:
         deliveries = await open_deliveries(chain, network.chain)
         if deliveries is None:
             return
+        chains = {int(chain.chain_id): chain}
+        for other in network.chains:
+            remote = await stack.enter_async_context(open_remote_deliveries(other.to_chain_config()))
+            chains[other.chain_id] = remote.chain
+        actions, group = (
+            ActionMessages(network, chains, names),
+            await stack.enter_async_context(asyncio.TaskGroup()),
+        )
+        group.create_task(_poll_actions(actions, print_message))
         event_source = AllEvents(chain, (deliveries,))
         events = watch(event_source, await chain.start_block(), POLL_INTERVAL_S)
         async with aclosing(events):
             async for item in events:
                 if isinstance(item, HeadAdvanced):
+                    await _print_actions(actions, print_message)
                     on_printed(item.block.number)
                     await _print_delivery_failures(messages, network, print_message)
                     continue
@@ -124,9 +149,28 @@ async def print_events(
                     workflow = await chain.workflow(item.event.workflow_id)
                     if workflow is not None:
                         messages.track(item.event.execution_id, workflow.workflow_id, workflow.definition)
+                        if (definition := workflow.definition).name in workflows:
+                            watches = {
+                                n: each.name for n, each in enumerate(definition.phases) if sends_calls(each)
+                            }
+                            actions.track(item.event.execution_id, definition.name, watches)
                         on_started(item.event.execution_id)
                 elif message := messages.message_for_event(item.event):
                     print_message(message)
+
+
+async def _poll_actions(actions: ActionMessages, print_message: Callable[[str], None]) -> None:
+    """Poll by the clock too, because a refusal or an action on another chain needs no new block here."""
+    while True:
+        await asyncio.sleep(ACTION_POLL_INTERVAL_S)
+        await _print_actions(actions, print_message)
+
+
+async def _print_actions(actions: ActionMessages, print_message: Callable[[str], None]) -> None:
+    async with actions.lock:
+        with suppress(ChainError):  # The next poll reads the same blocks again.
+            async for message in actions.poll():
+                print_message(message)
 
 
 async def _print_delivery_failures(

@@ -17,6 +17,7 @@ from hourglass.reasons import Reason
 if TYPE_CHECKING:
     from hourglass.operations.declared.feed import DeclaredFeed
     from hourglass.operations.payer import Payer
+    from hourglass.operations.project.call_names import CallNames
     from hourglass.operations.project.outlines import Outlines
     from hourglass.testing.local_network import LocalNetwork
     from hourglass.workflow.authoring import Workflow
@@ -137,6 +138,13 @@ class LocalProject:
         """Return the names of the project's deployed contracts, by address."""
         known = read_addresses(self.folder, network.anvil.chain_id)
         return {address: name for name, address in (known | self.feeds).items()}
+
+    def call_names(self, network: "LocalNetwork") -> "CallNames":
+        """Return the names of the project's functions, errors and contracts on all chains."""
+        from hourglass.operations.project.call_names import CallNames
+
+        names = CallNames.of_loaded(self.folder, network.second.anvil.chain_id if network.second else None)
+        return replace(names, contracts={**names.contracts, **self.contracts(network)})
 
     async def run_story_hook(self, hook_name: str, network: "LocalNetwork") -> None:
         """Run a function of `story.py`, if the script defines it. Raises ConfigError if the function fails.

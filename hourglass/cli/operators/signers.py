@@ -28,6 +28,7 @@ from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, de
 from hourglass.reasons import Reason
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.actions import Action, decode_action, decode_calls
 from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import (
@@ -58,7 +59,7 @@ async def signers(
         str | None,
         typer.Option(
             metavar="ADDRESS",
-            help="For a tick: the feed that accepted it, in place of --workflow and --input.",
+            help="For a tick: the feed or forwarder that accepted it, in place of --workflow and --input.",
         ),
     ] = None,
     value: Annotated[
@@ -103,7 +104,8 @@ async def signers(
     """Verify the certificate of a result, tick or report, and list its signers with the rulings against them.
 
     For an alarm, the signers are those of the tick that it contains. If that tick is not certified, they are the
-    alarm's own. For a tick with a `depth`, the command shows the block by whose state to judge the value.
+    alarm's own. For a tick with a `depth`, the command shows the block by whose state to judge the value. For a
+    forwarder's value, it shows each call's target and calldata.
 
     The command cannot know whether the value was false. The arbiter decides that, and then adds --accuse and --safe.
     The vetoer runs the command without them to check the ruling.
@@ -250,7 +252,10 @@ def _decoded_fields(claim: Claim, phase: PhaseDefinition | None, feed: FeedIdent
     if decimals is None and feed:
         decimals = feed.decimals
     fields: dict[str, Any] = {}
-    if prices := sorted({(value.key, value.price) for value in claim.feed_values if value.key}):
+    if calls := _call_fields(claim):
+        fields |= calls
+        decimals = None
+    elif prices := sorted({(value.key, value.price) for value in claim.feed_values if value.key}):
         fields["decoded value"] = ", ".join(
             f"0x{key.hex()}: {format_units(price, decimals or 0)}" for key, price in prices
         )
@@ -262,6 +267,28 @@ def _decoded_fields(claim: Claim, phase: PhaseDefinition | None, feed: FeedIdent
         fields["definition hash"] = "0x" + claim.definition_hash.hex()
     if feed:
         fields |= {"creator": str(feed.source.creator), "input hash": "0x" + feed.source.payload_hash.hex()}
+    return fields
+
+
+def _call_fields(claim: Claim) -> dict[str, Any]:
+    """Return the calls in a value that a forwarder could accept. The calldata is shown whole, and without ABIs."""
+    try:
+        action = decode_action(claim.value) if claim.feed_values else Action(tuple(decode_calls(claim.value)))
+    except ValueError:
+        return {}
+    if not action:
+        return {}
+    fields: dict[str, Any] = {"calls": "\n".join(f"{call.to} 0x{call.data.hex()}" for call in action.calls)}
+    if (chain_id := action.calls[0].chain_id) is not None:
+        fields["chain of the calls"] = chain_id
+    if claim.feed_values:
+        # The forwarder compares this block with its chain. The signers chose it, so it may differ from the tick's.
+        fields |= {
+            "forwarder": str(action.forwarder),
+            "claimed block": action.block,
+            "claimed block hash": "0x" + action.block_hash.hex(),
+            "gas limit": action.gas_limit,
+        }
     return fields
 
 

@@ -169,18 +169,29 @@ async def register(
     from hourglass.operations.declared.connected import keep_declared_feeds
     from hourglass.operations.policies.admission import AdmissionPendingError, resume_advice
     from hourglass.operations.project.changes import review_contracts
+    from hourglass.operations.project.forwarder_checks import FORWARDER_RULE
     from hourglass.operations.registration import register
     from hourglass.operations.releases.local_source import definition_to_register
+    from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
     from hourglass.operations.review.offline import offline_findings
     from hourglass.project.workflow_files import load_workflow
+    from hourglass.workflow.definition_warnings import Severity
 
     # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
     network = context.network
     workflow = load_workflow(spec)
     definition = workflow.compile()
     triggers = tuple(map(parse_address_argument, trigger_source or ()))
-    print_warnings(offline_findings(workflow, definition, triggers), definition)
+    findings = offline_findings(workflow, definition, triggers)
     payer = await context.payer()
+    findings += await review_deployed_forwarders(payer.chain, network, workflow, payer.address)
+    print_warnings(findings, definition)
+    if errors := [
+        finding.text
+        for finding in findings
+        if finding.severity is Severity.ERROR and finding.rule == FORWARDER_RULE
+    ]:
+        raise invalid_config_error(" ".join(errors))
     if not without_release:
         definition = await definition_to_register(
             payer.chain, network.chain, payer.address, definition, print_note

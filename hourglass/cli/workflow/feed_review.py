@@ -10,7 +10,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.series import keyed_plan_of
+from hourglass.workflow.series import keyed_plan_of, sends_calls
 
 
 async def review_feed_kinds(
@@ -52,6 +52,8 @@ async def _review(
 async def _mismatch(chain: EvmChain, phase: PhaseDefinition, address: Address) -> str:
     """Explain why the contract cannot take the phase's values, or return ""."""
     found = await identify_consumer(chain, address)
+    if sends_calls(phase) or (found is not None and found.is_forwarder):
+        return ""  # `review_deployed_forwarders` checks these.
     is_feed = found is not None and found.takes_stream
     if not phase.is_stream:
         return (

@@ -33,6 +33,7 @@ from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.settings import find_project, load_project
 from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.local_source import definition_on_network
+from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
 from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.review.monthly_costs import (
@@ -56,6 +57,7 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.drawing.diagram import HASH_ONLY
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.series import sends_calls
 from hourglass.workflow.stake_tolerance import (
     ManipulationMethod,
     StakeTolerance,
@@ -133,7 +135,7 @@ async def review_workflow(
     creator_address = None if creator is None else parse_address_argument(creator)
     if creator_address is None and network.key is not None:
         creator_address = load_paying_account(network).address
-    network_review = await _review_on_network(network, definition, triggers, creator_address)
+    network_review = await _review_on_network(network, workflow, definition, triggers, creator_address)
     online = replace(
         offline,
         findings=[*findings, *network_review.findings],
@@ -192,6 +194,7 @@ def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tarif
 
 async def _review_on_network(
     network: NetworkConfig,
+    workflow: Workflow,
     definition: WorkflowDefinition,
     triggers: tuple[Address, ...],
     creator: Address | None,
@@ -207,6 +210,7 @@ async def _review_on_network(
         others = (*missing, *contracts, *await _check_hash_storage(chain, definition))
         others += await _check_destination_chains(chain, definition, network)
         others += (*await review_feed_kinds(chain, definition, network),)
+        others += (*await review_deployed_forwarders(chain, network, workflow, creator),)
         others += (*await check_serving_operators(chain, network, definition, creator),)
         if creator is not None and (
             gap := await explain_missing_cover(chain, network, creator, definition, TerminalProgress())
@@ -395,8 +399,9 @@ def print_review(report: WorkflowReview) -> None:
                 f"[dim]≈ {report.network_review.submission_gas[index]:,} gas to submit its result[/dim]"
             )
             if phase.is_stream and (phase.consumer or phase.remote_consumers):
+                work = "send its calls" if sends_calls(phase) else "update its feeds"
                 lines.append(
-                    "[dim]Aggregators update its feeds if a gas deposit covers them: see `hourglass gas`[/dim]"
+                    f"[dim]Aggregators {work} if a gas deposit covers them: see `hourglass gas`[/dim]"
                 )
             elif phase.consumer is not None:
                 consumer_gas = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"

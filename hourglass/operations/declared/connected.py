@@ -4,7 +4,6 @@ A feed's address depends on the release that its policy trusts first, and a rele
 can name the feed. Its record is the phase's consumer on the chain, which only the creator can set.
 """
 
-import inspect
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -30,7 +29,12 @@ from hourglass.operations.feeds.decimals import choose_decimals
 from hourglass.operations.feeds.known_feeds import KnownFeed, check_known_feeds
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
-from hourglass.operations.project.settings import ProjectConfig, find_project, load_project
+from hourglass.operations.project.settings import (
+    ProjectConfig,
+    find_project,
+    find_workflow_project,
+    load_project,
+)
 from hourglass.operations.project.stated_decimals import LiteralDecimals
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
@@ -146,7 +150,7 @@ async def keep_declared_feeds(
     latest = await payer.chain.latest_workflow(payer.address, definition.name)
     project: ProjectConfig | None
     try:
-        folder = payer.project or _project_of(workflow) or find_project()
+        folder = payer.project or find_workflow_project(workflow) or find_project()
         project = ProjectConfig() if folder is None else load_project(folder)
     except ConfigError:
         if latest is not None and await find_consumer_changes(payer, definition, search_destinations):
@@ -186,15 +190,6 @@ def _check_following(feeds: Sequence[DeclaredFeed], version: RegisteredWorkflow)
                 describe_late_updates(feed, phase),
             )
     return list(filter(None, dict.fromkeys(warnings)))
-
-
-def _project_of(workflow: Workflow) -> Path | None:
-    """Return the project that contains one of the workflow's handlers. Raises ConfigError(UNTRUSTED_FILE)."""
-    for phase in workflow.phases:
-        code = getattr(inspect.unwrap(phase.handler), "__code__", None)
-        if code and (file := Path(code.co_filename)).is_file() and (folder := find_project(file.resolve())):
-            return folder
-    return None
 
 
 async def _last_connected(

@@ -29,7 +29,7 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
-from hourglass.workflow.series import is_price_stream, keyed_plan_of
+from hourglass.workflow.series import is_price_stream, keyed_plan_of, sends_calls
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +67,10 @@ def choose_phase(config: FeedConfig, integers: Collection[str], definition: Work
     results = [phase.name for phase in definition.phases if not phase.is_stream and phase.name in integers]
     if config.phase is not None:
         index = resolve_phase(definition, config.phase)
+        if sends_calls(phase := definition.phases[index]):
+            raise invalid_config_error(
+                f"{phase.name!r} is a `watch`, whose calls only a forwarder takes. Remove the feed, or set its `phase`."
+            )
         if definition.phases[index].name in (*streams, *results):
             return index
     elif len(fitting := streams or results) == 1:

@@ -10,11 +10,13 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from hourglass.workflow.abi import AbiType, encode, parse_type
-from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.abi_declarations import Parameter
+from hourglass.workflow.abi_signatures import FunctionSignature, parse_function_signature
 
 ALLOWED_CALL = "AllowedCalls.AllowedCall"
 CALLS_KEY = "calls"
 ENTRY = re.compile(r"\s*(\$[\w-]+|0x\w+)\.(.+)", re.DOTALL)
+ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")
 EXAMPLE = "$Target.performUpkeep(bytes)"
 
 
@@ -36,20 +38,52 @@ def _parse_entry(entry: object, path: str) -> list[Any]:
         raise ValueError(
             f"`{path}` is {text}: YAML splits a list in brackets at each comma, so quote the entry"
         )
+    if "(" not in match[2]:
+        raise ValueError(f"`{path}` is {text}: add the types of the function's parameters, as in {EXAMPLE}")
+    if not match[1].startswith("$") and not ADDRESS.fullmatch(match[1]):
+        raise ValueError(
+            f"`{path}` has the target {match[1]}: write an address of 40 digits, or a name such as $Target"
+        )
     try:
         function = parse_function_signature(match[2])
     except ValueError as error:
         raise ValueError(f"`{path}`: {error}") from error
-    if not isinstance(fixed, list) or len(fixed) > len(function.input_types):
+    inputs, fixed = function.declaration.inputs, fixed or []
+    if not isinstance(fixed, list):
         raise ValueError(
-            f"`{path}` must be followed by a list of the leading arguments of {function.signature}"
+            f"`{path}` must be followed by a list of the leading arguments of {function.signature}: write [{fixed}]"
         )
-    for kind in function.input_types[: len(fixed)]:
-        if re.search(r"\[\]|\b(bytes|string)\b", kind):
-            raise ValueError(
-                f"`{path}` fixes an argument of type {kind}, but only types of a fixed size can be fixed"
-            )
-    return [match[1], [function.signature, *fixed]]
+    values = [_order_members(each, value, path) for each, value in zip(inputs, fixed, strict=False)]
+    if len(fixed) > len(inputs):
+        raise ValueError(f"`{path}` fixes {len(fixed)} arguments, but {function.signature} has {len(inputs)}")
+    return [match[1], [function.signature, *values]]
+
+
+def _order_members(parameter: Parameter, value: object, path: str) -> object:
+    """Return a fixed argument, with each struct as a list. Raises ValueError if its shape does not fit the type."""
+    kind, names = parameter.type, [member.name for member in parameter.components]
+    if parse_type(kind).is_dynamic:
+        raise ValueError(
+            f"`{path}` fixes an argument of type {kind}, but only types of a fixed size can be fixed"
+        )
+    members = parameter.components or ((parameter.item,) * (parameter.length or 0) if parameter.item else ())
+    if isinstance(value, dict) and names and sorted(value) == sorted(names):
+        value = [value[name] for name in names]
+    if not members and not isinstance(value, list | dict):
+        return value
+    if members and isinstance(value, list) and len(value) == len(members):
+        return [_order_members(member, item, path) for member, item in zip(members, value, strict=True)]
+    remedy = f"a list of its {len(members)} members, in brackets of their own" if members else "one value"
+    remedy += f", or the names {', '.join(names)}" if names and all(names) else ""
+    raise ValueError(f"`{path}` fixes an argument of type {kind} to {value}: write {remedy}")
+
+
+def listed_functions(given: object) -> list[FunctionSignature]:
+    """Return the functions in a list of calls, or none if the list is invalid."""
+    try:
+        return [parse_function_signature(prefix[0]) for _, prefix in parse_allowed_calls(given, CALLS_KEY)]
+    except ValueError:
+        return []
 
 
 def encode_prefix(given: Sequence[Any], convert: Callable[[AbiType, Any], Any]) -> bytes:

@@ -7,10 +7,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.local_networks import is_local_network
 from hourglass.errors import ConfigError
 from hourglass.operations.project.contracts import creation_code, unchanged_addresses
+from hourglass.operations.project.forwarder_checks import replacement_advice
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject
+from hourglass.operations.project.settings import ProjectConfig, is_forwarder
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_SOURCE_CHAINS,
@@ -60,8 +62,10 @@ def changed_contracts(
     return changed
 
 
-def changed_contract_message(name: str, address: Address) -> str:
+def changed_contract_message(name: str, address: Address, project: ProjectConfig) -> str:
     """Return a message that explains how to replace a changed contract."""
+    if is_forwarder(project.contracts.get(name)) or is_forwarder(project.destination_contracts.get(name)):
+        return f"{name} at {address} has other calls or terms than the project now has. {replacement_advice(name)}"
     return (
         f"{name} at {address} was deployed from different code or arguments than the project now has. To replace "
         f"it, delete its address from {ADDRESSES}, run `hourglass deploy contracts`, and register the workflow "
@@ -94,7 +98,7 @@ async def review_contracts(
             changed = changed_contracts(folder, chain.chain_id, references, resolved)
         for name, address in contracts.items():
             if name in changed:
-                rule, text = "changed_contract", changed_contract_message(name, address)
+                rule, text = "changed_contract", changed_contract_message(name, address, resolved.config)
             elif not await chain.has_code(address):
                 rule, text = "missing_contract", f"{name} is not at {address} on chain {chain.chain_id}."
             else:

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -19,18 +19,20 @@ from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
-from hourglass.operations.project.allowed_calls import encode_prefix
+from hourglass.operations.project.allowed_calls import CALLS_KEY, encode_prefix, parse_allowed_calls
 from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.project.creations import Creation, create2_salt, find_caller_dependent
 from hourglass.operations.project.descriptions import describe_arguments, describe_policy
 from hourglass.operations.project.feed_settings import HASHED_TEXT
+from hourglass.operations.project.forwarder_checks import describe_missing_target
 from hourglass.operations.project.mocks import constructing_at, mark_as_mock
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
 from hourglass.operations.project.policy_terms import explain_rejection, require_no_relaxation
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
-from hourglass.operations.project.settings import ContractSpec
+from hourglass.operations.project.settings import ContractSpec, is_forwarder
 from hourglass.operations.project.stated_decimals import read_stated_decimals
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.operations.safe_mode import is_for_safe, is_simulated
@@ -45,7 +47,7 @@ from hourglass.settings.abi_values import parse_value
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, parse_type
 from hourglass.workflow.abi_signatures import parse_function_signature
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, to_address
 
 SELECTOR = re.compile(r"selector\((.*)\)")
 RELAYED_FEEDS = ("GuardedStreamFeed", "KeyedFeed")
@@ -132,6 +134,9 @@ class _Deployer:
         # Build every entry first, so that a mistake in the last one costs no gas.
         addresses, creations = await self._plan(contracts, known, recorded)
         in_place = await self._check_callers(addresses, creations)
+        await self._check_forwarders(
+            {name: contracts[name] for name in creations if name in contracts}, known | addresses
+        )
         for name, creation in creations.items():
             if self.options.shows_terms and not await chain.has_code(addresses[name]):
                 note(f"→ {name} will be a {creation.contract} at {addresses[name]}, deployed with:")
@@ -218,6 +223,29 @@ class _Deployer:
             note(f"! {problem} Only a local network deploys it as it is.")
         return in_place
 
+    async def _check_forwarders(
+        self, new: Mapping[str, ContractSpec], addresses: Mapping[str, Address]
+    ) -> None:
+        """Raise ConfigError if a new forwarder could not make its calls. A local network only reports that."""
+        problems = []
+        for name, spec in new.items():
+            if not (isinstance(spec, dict) and is_forwarder(spec)):
+                continue
+            for target in dict.fromkeys(each for each, _ in parse_allowed_calls(spec[CALLS_KEY], CALLS_KEY)):
+                address = _convert_argument(
+                    parse_type("address"), target, {**self.references, **addresses}, self.project.folder
+                )
+                if target[1:] not in new and not await self.chain.has_code(to_address(address)):
+                    problems.append(
+                        describe_missing_target(name, target, to_address(address), self.chain.chain_id)
+                    )
+        if new:
+            problems += [text for each in self.project.outlines.loaded for _, text in each.call_problems]
+        if problems and not self.project.is_local:
+            raise invalid_config_error(" ".join(problems))
+        for problem in problems:
+            self.sender.progress.note(f"! {problem}")
+
     async def _plan(
         self,
         contracts: Mapping[str, ContractSpec],
@@ -277,7 +305,10 @@ class _Deployer:
             labels[str(self.sender.account.address)] = "$creator"
             labels["phase_index"] = self.project.phase_name(name, spec)
             values = _convert_arguments(compiled.contract.constructor, arguments, references, folder)
-            terms = list(describe_arguments(compiled.contract.constructor_inputs, values, labels))
+            contracts = {value: f"${key}" for key, value in references.items() if isinstance(value, Address)}
+            allowed = replace(CallNames.of_loaded(folder), contracts=contracts).describe_allowed
+            inputs = compiled.contract.constructor_inputs
+            terms = list(describe_arguments(inputs, values, labels, describe_allowed=allowed))
         return Creation(name, contract, code, terms, arguments, compiled.libraries, compiled.is_bundled)
 
     async def _build_policy(self, name: str, references: References) -> Creation:
@@ -397,6 +428,13 @@ def creation_code(folder: Path, name: str, arguments: Sequence[Any], addresses: 
         raise invalid_config_error(
             f"The constructor of {name} takes ({', '.join(kinds)}): {error}."
         ) from error
+
+
+def convert_allowed_calls(folder: Path, given: object, addresses: References) -> list[tuple[Address, bytes]]:
+    """Return the target and prefix of each entry of `calls`, as the constructor gets them. Raises ValueError."""
+    entries = parse_allowed_calls(given, CALLS_KEY)
+    converted = _convert_argument(parse_type("(address,bytes)[]"), entries, addresses, folder)
+    return [(to_address(target), prefix) for target, prefix in converted]
 
 
 def _convert_arguments(

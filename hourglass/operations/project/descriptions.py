@@ -1,16 +1,17 @@
 """Describes the immutable terms of a project's policies and contracts, with names and units."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.common.keccak import keccak
+from hourglass.operations.project.allowed_calls import ALLOWED_CALL
 from hourglass.operations.project.argument_units import SOURCE, SUBSCRIPTION, Unit, unit_of
 from hourglass.operations.project.named_arguments import Parameter, setting_name, struct_name
 from hourglass.operations.project.policies import LOCAL_DELAY_S
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.workflow.durations import exact_duration
-from hourglass.workflow.identifiers import WORD_BYTES
+from hourglass.workflow.identifiers import WORD_BYTES, Address, to_address
 
 PAYLOADS = {bytes(keccak(b"")): "only the empty payload", bytes(WORD_BYTES): "any payload"}
 
@@ -35,10 +36,15 @@ def describe_arguments(
     labels: Mapping[str, str],
     struct: str = "",
     path: str = "",
+    describe_allowed: Callable[[Address, bytes], str] | None = None,
 ) -> Iterator[str]:
     """Yield a line for each argument. `labels` has the names of addresses, and the phase's under `phase_index`."""
     for index, (parameter, value) in enumerate(zip(parameters, values, strict=True)):
         name, kind = setting_name(parameter) or str(index), str(parameter["type"])
+        if describe_allowed and struct_name(parameter) == ALLOWED_CALL and kind.endswith("]"):
+            for number, (target, prefix) in enumerate(value):
+                yield f"{path}{name}[{number}]: {describe_allowed(to_address(target), prefix)}"
+            continue
         if kind == "tuple":
             members = parameter["components"]
             yield from describe_arguments(members, value, labels, struct_name(parameter), f"{path}{name}.")

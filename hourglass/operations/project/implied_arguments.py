@@ -171,8 +171,17 @@ class ImpliedArguments:
 
     @property
     def operator_set(self) -> SetKey:
-        """The operator set of the contract's phase."""
-        return self._phase.options.avs or None, self._phase.operator_set_id
+        """The operator set of the contract's phase. As with the threshold, a policy that forbids it prevails."""
+        avs, number = self._phase.options.avs or None, self._phase.operator_set_id
+        admitted = self._policy.operator_sets or (number,)
+        if avs is None and number not in admitted:
+            if len(admitted) > 1:
+                raise ValueError(
+                    f"{self._phase.name!r} has operator set {number}, but {self._policy_name} admits only "
+                    f"{list(admitted)}: change the phase or the policy"
+                )
+            (number,) = admitted
+        return avs, number
 
     def _is_ecdsa(self) -> bool:
         if self.operator_set not in self.uses_ecdsa:

@@ -6,6 +6,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from hourglass.operations.project.forwarder_checks import find_call_problems
 from hourglass.operations.project.settings import ProjectConfig, load_project, resolve_spec
 from hourglass.project.contract_addresses import (
     LOCAL_CHAIN,
@@ -18,6 +19,7 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import PhaseIndex
 
 WORKFLOW_FILE = re.compile(r"[^:]+\.py(:\w+)?")
 
@@ -33,6 +35,8 @@ class Outline:
     """The phases that deliver to each of the project's contracts, by the contract's name."""
     triggers: int = 0
     """The number of its different triggers."""
+    call_problems: tuple[tuple[PhaseIndex, str], ...] = ()
+    """The phases that do not fit the forwarder to which they deliver, each with a message."""
 
     @classmethod
     def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
@@ -49,7 +53,8 @@ class Outline:
                 deliveries[name] = (*deliveries.get(name, ()), index)
         is_open = workflow.awaited or workflow.awaited_results
         payloads = None if is_open else frozenset(schedule.payload for schedule in workflow.schedules)
-        return cls(definition, payloads, deliveries, count_triggers(workflow))
+        problems = tuple(find_call_problems(workflow, folder, project))
+        return cls(definition, payloads, deliveries, count_triggers(workflow), problems)
 
 
 def count_triggers(workflow: Workflow) -> int:
@@ -65,6 +70,11 @@ class Outlines:
     reuses_imports: bool = False
     """Use the modules that this process has imported, because a second execution would repeat their side effects."""
     _loaded: dict[str, Outline | None] = field(default_factory=dict)
+
+    @property
+    def loaded(self) -> list[Outline]:
+        """The outlines that have been needed so far."""
+        return list(filter(None, self._loaded.values()))
 
     def of_project(self) -> list[Outline]:
         """Return the outlines of the `workflows` that have phases. Raises ConfigError or DefinitionError."""

@@ -67,7 +67,7 @@ class ResolvedProject:
         return replace(
             project,
             deployed=deployed,
-            uses_ecdsa=await project._read_key_types(source),
+            uses_ecdsa=await replace(project, deployed=deployed)._read_key_types(source),
             adopted=await project._find_adopted(target),
             mock_origins=await project._read_mock_origins(source),
         )

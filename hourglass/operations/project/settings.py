@@ -1,5 +1,6 @@
 """A project's settings in `hourglass.yaml`: its workflows and contracts."""
 
+import inspect
 import json
 from collections.abc import Iterator
 from dataclasses import replace
@@ -22,6 +23,7 @@ from hourglass.secrets.files import decode_text
 from hourglass.settings.loading import check_settings, explain_misread_numbers, read_raw_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.authoring import Workflow
 
 CONTRACT_KEY = "contract"
 """The key that names the Solidity contract. It is a keyword of Solidity, so no parameter has this name."""
@@ -176,6 +178,15 @@ def unknown_contracts() -> Iterator[str]:
             close = get_close_matches(name, known, n=1)
             advice = f"did you mean {close[0]!r}?" if close else "add it there."
             yield f"{PROJECT} has no contract {name!r}, nor has {ADDRESSES}: {advice}"
+
+
+def find_workflow_project(workflow: Workflow) -> Path | None:
+    """Return the project that contains one of the workflow's handlers. Raises ConfigError(UNTRUSTED_FILE)."""
+    for phase in workflow.phases:
+        code = getattr(inspect.unwrap(phase.handler), "__code__", None)
+        if code and (file := Path(code.co_filename)).is_file() and (folder := find_project(file.resolve())):
+            return folder
+    return None
 
 
 def find_project(code: Path | None = None) -> Path | None:

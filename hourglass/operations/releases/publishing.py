@@ -41,6 +41,7 @@ from hourglass.operations.releases.removed import find_removed_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.switch_plan import plan_switch, routine_step
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
+from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
 from hourglass.operations.review.network_checks import FUNDS_RULE, PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.creating import (
@@ -307,11 +308,12 @@ async def _review(
     review = await PlannedRegistration(
         chain, definition, triggers, payer.address, deliveries_address, config.confirmations
     ).review()
+    found = offline_findings(workflow, plain, triggers)
+    found += await review_deployed_forwarders(chain, payer.network, workflow, payer.address)
     contracts = await review_contracts(chain, definition, payer.address, deliveries_address)
-    payer.progress.findings(
-        [*offline_findings(workflow, plain, triggers), *review.findings, *contracts], definition
-    )
-    errors = [finding for finding in review.findings if finding.severity is Severity.ERROR]
+    findings = [*found, *review.findings, *contracts]
+    payer.progress.findings(findings, definition)
+    errors = [finding for finding in findings if finding.severity is Severity.ERROR]
     problems = " ".join(finding.text for finding in errors)
     # A lack of funds is raised after the plan, which shows what else the creator must hold.
     if any(finding.rule != FUNDS_RULE for finding in errors):

@@ -2,6 +2,7 @@
 
 import linecache
 
+from hourglass.operations.project.forwarder_checks import FORWARDER_RULE, find_call_problems, find_project_of
 from hourglass.operations.project.settings import unknown_contracts
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.review import review_code
@@ -27,4 +28,7 @@ def offline_findings(
             )
     in_code = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
     findings += [Finding(Severity.WARNING, issue.rule.name, str(issue), issue.phase) for issue in in_code]
+    if project := find_project_of(workflow):
+        problems = find_call_problems(workflow, *project)
+        findings += [Finding(Severity.ERROR, FORWARDER_RULE, text, phase) for phase, text in problems]
     return findings + unknown

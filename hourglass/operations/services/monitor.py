@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
@@ -14,6 +14,7 @@ from hourglass.extensions.services.health import ServiceHealth
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.services.sources import open_service_reader
@@ -76,6 +77,7 @@ class ServiceMonitor:
     creator: Address | None = None
     """Default: the account of the network file, or without one, the only account that has registered the name."""
     chain: EvmChain | None = None
+    names: CallNames = field(default_factory=CallNames.of_loaded)
     _reader: ServiceReader | None = field(default=None, init=False)
 
     async def read(self) -> list[ServiceHealth]:
@@ -92,7 +94,11 @@ class ServiceMonitor:
                 )
         except HourglassError as error:
             return [unknown_health(service.name, self.creator, error) for service in self.services]
-        return [await self._reader.read_health(creator, service) for service in self.services]
+        return [self._with_names(await self._reader.read_health(creator, each)) for each in self.services]
+
+    def _with_names(self, health: ServiceHealth) -> ServiceHealth:
+        problems = (replace(each, detail=self.names.explain(each.detail)) for each in health.problems)
+        return replace(health, problems=tuple(problems))
 
     async def _find_creator(self, chain: EvmChain) -> Address:
         blocks = await chain.start_block(), (await chain.head()).number

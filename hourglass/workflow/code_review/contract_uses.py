@@ -57,6 +57,11 @@ def chain_method(node: ast.AST, names: NameResolver) -> str:
     return ""
 
 
+def constant_of(node: ast.expr, names: NameResolver) -> Any:
+    """Return the constant or the member of a contract object that an expression names, or else NOTHING."""
+    return _Checker(names)._value(node)
+
+
 class _FilterError(ValueError):
     """An event's filters can never match."""
 

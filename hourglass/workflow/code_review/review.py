@@ -92,7 +92,7 @@ class _FunctionVisit:
 
 def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]:
     """Lint all handlers of a workflow. Return the findings by phase, each phase's sorted by file and line."""
-    sources, findings = _SourceCache(read), []
+    sources, findings = SourceCache(read), []
     for phase in workflow.phases:
         observes = PLANS[phase.phase_type].observes
         entry_points: list[_EntryPoint] = [
@@ -121,7 +121,7 @@ def _unreadable_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase
 
 def _review_function(
     starts: list[_EntryPoint],
-    sources: "_SourceCache",
+    sources: "SourceCache",
     phase: PhaseIndex | None,
     unreadable_phases: frozenset[Phase[Any]] = frozenset(),
 ) -> list[CodeFinding]:
@@ -135,7 +135,7 @@ def _review_function(
     findings: set[CodeFinding] = set()
     while pending:
         visit = pending.pop()
-        if visit in seen or not _is_user_code(visit.function, project_dir):
+        if visit in seen or not is_user_code(visit.function, project_dir):
             continue
         seen.add(visit)
         node = sources.find_function_node(visit.function)
@@ -158,7 +158,7 @@ def _review_function(
     return [finding for finding in ordered if finding not in repeated]
 
 
-def _is_user_code(function: FunctionType, project_dir: str) -> bool:
+def is_user_code(function: FunctionType, project_dir: str) -> bool:
     """Return True if the function is defined under the workflow's directory and is not library code."""
     file = function.__code__.co_filename
     is_hourglass = function.__module__.startswith("hourglass.")
@@ -166,7 +166,7 @@ def _is_user_code(function: FunctionType, project_dir: str) -> bool:
 
 
 @dataclass(slots=True)
-class _SourceCache:
+class SourceCache:
     """A cache of parsed source files."""
 
     read: ReadSource

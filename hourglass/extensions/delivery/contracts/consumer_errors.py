@@ -8,9 +8,10 @@ from hourglass.chain.codec import ERROR_SELECTOR, SELECTOR_BYTES, load_contract
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.other_errors import decode_external_error
+from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import WORD_BYTES
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 
 OUTCOME_BY_ERROR = {
     "AlreadyDelivered": RefusalOutcome.DELIVERED,
@@ -47,6 +48,8 @@ PANICS = {
 EMPTY_REVERT_MESSAGE = "the call reverted without a reason, or ran out of gas"
 EMPTY_CALL_REVERT = "reverts without a reason, or needs a higher `gas_limit`"
 MAX_REASON_BYTES = 256
+CALL_REVERTED = keccak(b"CallReverted(address,bytes4,bytes)")[:SELECTOR_BYTES]
+CALL_REASON_START = SELECTOR_BYTES + 4 * WORD_BYTES
 
 
 def decode_delivery_revert(data: bytes) -> DeliveryRefusal:
@@ -79,18 +82,26 @@ def error_text(data: bytes) -> str:
         return EMPTY_REVERT_MESSAGE
     if data[:SELECTOR_BYTES] == ERROR_SELECTOR:
         return _replace_control_characters(_decode_error_string(data[SELECTOR_BYTES:]))
+    if data.startswith(CALL_REVERTED) and len(data) >= CALL_REASON_START:
+        return _describe_reverted_call(data)
     name, fields = _decode_error(data)
     if name == "Panic" and fields:
         (code,) = fields
         return f"Panic({code:#04x}): {PANICS.get(code, 'see the Solidity documentation')}"
-    if name == "CallReverted" and fields:
-        target, selector, reason = fields
-        # The length limit of a forwarder's revert data ends the recursion.
-        cause = f"reverts with {error_text(reason[:MAX_REASON_BYTES])}" if reason else EMPTY_CALL_REVERT
-        return f"the call 0x{selector.hex()} to {target} {cause}"
     if name:
         return _replace_control_characters(format_contract_error(name, fields))
     return "0x" + data.hex()
+
+
+def _describe_reverted_call(data: bytes) -> str:
+    """Read `CallReverted` by position, because a deliveries contract cuts it off if the reason is a string."""
+    target, selector, _, length = (
+        data[start : start + WORD_BYTES] for start in range(SELECTOR_BYTES, CALL_REASON_START, WORD_BYTES)
+    )
+    # The length limit of a forwarder's revert data ends the recursion.
+    reason = data[CALL_REASON_START:][: min(int.from_bytes(length), MAX_REASON_BYTES)]
+    cause = f"reverts with {error_text(reason)}" if reason else EMPTY_CALL_REVERT
+    return f"the call 0x{selector[:SELECTOR_BYTES].hex()} to {Address(target[-ADDRESS_BYTES:])} {cause}"
 
 
 def _classify_consumer_error(reason: bytes) -> RefusalOutcome:

@@ -20,12 +20,19 @@ class ConsumerKind(StrEnum):
     PRICE_FEED = "PriceFeed"
     FIXED_CALL = "FixedCall"
     WORKFLOW_STARTER = "WorkflowStarter"
+    STREAM_FORWARDER = "StreamForwarder"
+    RESULT_FORWARDER = "ResultForwarder"
     OTHER = "ResultConsumer"
 
     @property
     def takes_stream(self) -> bool:
         """True for a feed that verifies a stream's values itself."""
         return self in (ConsumerKind.KEYED_FEED, ConsumerKind.STREAM_FEED)
+
+    @property
+    def is_forwarder(self) -> bool:
+        """True for a contract that makes certified calls."""
+        return self in (ConsumerKind.STREAM_FORWARDER, ConsumerKind.RESULT_FORWARDER)
 
 
 RESULT_CONSUMER_VIEWS = {
@@ -39,10 +46,12 @@ RESULT_CONSUMER_VIEWS = {
 async def identify_consumer(chain: EvmChain, address: Address) -> ConsumerKind | None:
     """Return the kind of the contract, or None if the address holds no consumer or feed. Raises ChainError."""
 
-    async def has_view(kind: ConsumerKind, view: str) -> bool:
-        return await chain.view_or_none(load_contract(kind), address, view) is not None
+    async def has_view(kind: ConsumerKind, view: str, *arguments: object) -> bool:
+        return await chain.view_or_none(load_contract(kind), address, view, *arguments) is not None
 
     if await has_view(ConsumerKind.STREAM_FEED, "tableOverlap"):
+        if await has_view(ConsumerKind.STREAM_FORWARDER, "actedInBlock"):
+            return ConsumerKind.STREAM_FORWARDER
         is_keyed = await has_view(ConsumerKind.KEYED_FEED, "interval")
         return ConsumerKind.KEYED_FEED if is_keyed else ConsumerKind.STREAM_FEED
     if not await has_view(ConsumerKind.PRICE_FEED, "workflowCreator"):
@@ -51,4 +60,5 @@ async def identify_consumer(chain: EvmChain, address: Address) -> ConsumerKind |
     for kind, views in RESULT_CONSUMER_VIEWS.items():
         if all([await has_view(kind, view) for view in views]):
             return kind
-    return ConsumerKind.OTHER
+    is_forwarder = await has_view(ConsumerKind.RESULT_FORWARDER, "isAllowed", str(address), b"")
+    return ConsumerKind.RESULT_FORWARDER if is_forwarder else ConsumerKind.OTHER

@@ -1,0 +1,167 @@
+"""Compares a workflow's phases with the forwarders in `hourglass.yaml`. It needs no network."""
+
+import linecache
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from hourglass.errors import ConfigError
+from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
+from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.references import MACHINE_VIEWS
+from hourglass.operations.project.settings import (
+    ContractSpec,
+    ProjectConfig,
+    contract_name,
+    find_workflow_project,
+    is_forwarder,
+    load_project,
+)
+from hourglass.project.contract_addresses import (
+    ADDRESSES,
+    PROJECT,
+    placeholder_address,
+    read_all_addresses,
+    requested_names,
+)
+from hourglass.workflow.actions import ACTION, CALL, CALLS
+from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.code_review.returned_calls import find_returned_calls
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.identifiers import Address, PhaseIndex
+
+FORWARDER_RULE = "wrong_forwarder"
+NETWORK_CONTRACTS = {"state_machine", "deliveries", "guard", "owner", "creator", *MACHINE_VIEWS}
+"""The references whose addresses only a network knows, so that any target may be one of them."""
+
+
+def returns_calls(phase: Phase[Any]) -> bool:
+    """Return True for a `watch`, and for a phase whose result is calls."""
+    return any(phase.value_type is kind for kind in (ACTION, CALL, CALLS))
+
+
+def consumers_of(phase: Phase[Any]) -> list[Consumer]:
+    """Return a phase's consumers on all chains."""
+    return [each for each in (phase.settings.consumer, *phase.settings.remote_consumers) if each]
+
+
+def find_project_of(workflow: Workflow) -> tuple[Path, ProjectConfig] | None:
+    """Return the project of a workflow that delivers to a contract. Other checks report a broken project file."""
+    with suppress(ConfigError):
+        if any(map(consumers_of, workflow.phases)) and (folder := find_workflow_project(workflow)):
+            return folder, load_project(folder)
+    return None
+
+
+def entries_for(consumer: Consumer, folder: Path, project: ProjectConfig) -> dict[str, ContractSpec]:
+    """Return the project's entries that a consumer refers to, by name."""
+    specs = project.all_contracts if consumer.chain_id is None else project.destination_contracts
+    return {
+        name: specs[name]
+        for name in sorted(requested_names(folder, consumer.account, consumer.chain_id, specs))
+    }
+
+
+def find_call_problems(
+    workflow: Workflow, folder: Path, project: ProjectConfig
+) -> Iterator[tuple[PhaseIndex, str]]:
+    """Yield each phase whose values the contract in its `deliver_to` would always reject, with a message."""
+    for phase in workflow.phases:
+        for consumer in consumers_of(phase):
+            for name, spec in entries_for(consumer, folder, project).items():
+                if isinstance(spec, dict) and is_forwarder(spec):
+                    problems = _compare_with_list(phase, name, spec, consumer.chain_id, folder, project)
+                    yield from ((phase.index, text) for text in dict.fromkeys(problems))
+                elif phase.value_type is ACTION and not _may_take_calls(folder, spec):
+                    text = (
+                        f"{phase.name!r} is a `watch`, whose calls only a forwarder takes, but {name} is a "
+                        f"{contract_name(spec)}. In {PROJECT}, give {name} a list of `calls` and no `contract`."
+                    )
+                    yield phase.index, text
+
+
+def _may_take_calls(folder: Path, spec: ContractSpec) -> bool:
+    """Return False if a contract is known not to extend `StreamForwarder`."""
+    with suppress(ConfigError):  # The deployment reports a contract that is not compiled.
+        return compiled_contract(folder, contract_name(spec)).contract.has_function("actedInBlock")
+    return True
+
+
+def _compare_with_list(
+    phase: Phase[Any],
+    name: str,
+    spec: Mapping[str, Any],
+    chain_id: int | None,
+    folder: Path,
+    project: ProjectConfig,
+) -> Iterator[str]:
+    if not returns_calls(phase):
+        yield (
+            f"{phase.name!r} returns {phase.value_type.name}, but the forwarder {name} takes only calls. Declare that "
+            "its handler returns `Call | None` or `list[Call]`, or deliver to a contract of your own."
+        )
+        return
+    try:
+        listed = parse_allowed_calls(spec[CALLS_KEY], CALLS_KEY)
+    except ValueError as error:
+        yield f"`{name}` in {PROJECT}: {error}."
+        return
+    known = _read_known_addresses(folder, project, chain_id, [target for target, _ in listed])
+    for call in find_returned_calls(phase.handler, lambda file: "".join(linecache.getlines(file))):
+        signatures = [function.signature for function in call.functions]
+        returned = f"{call.line}: {phase.name!r} returns a call of {' or '.join(signatures)}"
+        if chain_id is not None and call.chain_id != chain_id:
+            yield (
+                f"{returned} for another chain than that of {name}. Declare the target with "
+                f"`contract(…, chain_id={chain_id})`."
+            )
+            continue
+        names = {each for each, addresses in known.items() if call.target in addresses}
+        spellings = {f"${each}" for each in (*names, *NETWORK_CONTRACTS)}
+        spellings |= {str(each).lower() for each in {call.target}.union(*(known[each] for each in names))}
+        if not any(
+            signature in signatures and not spellings.isdisjoint((target, target.lower()))
+            for target, (signature, *_) in listed
+        ):
+            entry = f"{f'${min(names)}' if names else call.target}.{signatures[0]}"
+            yield f"{returned}, which {name} may not make. Add `{entry}` to its `calls` in {PROJECT}."
+
+
+def _read_known_addresses(
+    folder: Path, project: ProjectConfig, chain_id: int | None, listed: Sequence[str]
+) -> dict[str, set[Address]]:
+    """Return each name's addresses on all chains. The code may have a name where the list has an address."""
+    names = (
+        *project.policies,
+        *project.all_contracts,
+        *project.destination_contracts,
+        *(each[1:] for each in listed if each[0] == "$"),
+    )
+    known = defaultdict[str, set[Address]](set, {name: set() for name in names})
+    for addresses in read_all_addresses(folder):
+        for name, address in addresses.items():
+            known[name].add(address)
+    for name, found in known.items():
+        found |= {placeholder_address(name), placeholder_address(f"{name} on chain {chain_id}")}
+    return known
+
+
+def describe_missing_target(forwarder: str, listed: str, target: Address, chain_id: int) -> str:
+    """Return the message for an entry of `calls` whose target has no code."""
+    where = ADDRESSES if listed.startswith("$") else PROJECT
+    return (
+        f"{forwarder} lists a call of {listed}, but chain {chain_id} has no contract at {target}. Correct the address "
+        f"in {where}, or deploy that contract first."
+    )
+
+
+def replacement_advice(name: str) -> str:
+    """Return the steps that replace a project's forwarder."""
+    return (
+        f"A forwarder cannot be changed. Undo the edit, or replace it: delete {name} from {ADDRESSES}, run `hourglass "
+        "deploy contracts`, and publish again. A target that accepts only its forwarder must admit the new address, "
+        "and should revoke the old one once the new version runs."
+    )

@@ -1,0 +1,161 @@
+"""Compares a workflow's deployed forwarders with its phases and its project."""
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
+from hourglass.operations.project.call_names import CallNames
+from hourglass.operations.project.contracts import convert_allowed_calls
+from hourglass.operations.project.forwarder_checks import (
+    FORWARDER_RULE,
+    consumers_of,
+    describe_missing_target,
+    entries_for,
+    find_project_of,
+    replacement_advice,
+    returns_calls,
+)
+from hourglass.operations.project.settings import is_forwarder
+from hourglass.project.contract_addresses import PROJECT, read_addresses
+from hourglass.workflow.actions import ACTION
+from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.definition_warnings import Finding, Severity
+from hourglass.workflow.identifiers import Address, OperatorSetId
+
+
+async def review_deployed_forwarders(
+    source: EvmChain, network: NetworkConfig, workflow: Workflow, creator: Address | None
+) -> list[Finding]:
+    """Return an error for each forwarder that would reject its phase. Raises ChainError only for the source chain."""
+    findings, destinations = [], {each.chain_id: each for each in network.chains}
+    for phase in workflow.phases:
+        for consumer in consumers_of(phase):
+            if consumer.chain_id is not None and not (
+                returns_calls(phase) and consumer.chain_id in destinations
+            ):
+                continue
+            try:
+                async with AsyncExitStack() as stack:
+                    chain = source
+                    if consumer.chain_id is not None:
+                        config = destinations[consumer.chain_id].to_chain_config()
+                        chain = (await stack.enter_async_context(open_remote_deliveries(config))).chain
+                    problems = _Review(chain, workflow, phase, consumer, creator).find_problems()
+                    findings += [
+                        Finding(Severity.ERROR, FORWARDER_RULE, text, phase.index) async for text in problems
+                    ]
+            except ChainError as error:
+                if consumer.chain_id is None:
+                    raise
+                text = f"The forwarder on chain {consumer.chain_id} was not checked: {error.detail}"
+                findings.append(Finding(Severity.WARNING, "unchecked_chain", text, phase.index))
+    return findings
+
+
+@dataclass(frozen=True)
+class _Review:
+    chain: EvmChain
+    workflow: Workflow
+    phase: Phase[Any]
+    consumer: Consumer
+    creator: Address | None
+
+    async def find_problems(self) -> AsyncIterator[str]:
+        """Yield a message for each fault. A contract that is not deployed yet is reported elsewhere."""
+        chain, address, is_watch = self.chain, self.consumer.account, self.phase.value_type is ACTION
+        if not await chain.has_code(address):
+            return
+        kind, entry = await identify_consumer(chain, address), self._find_entry()
+        wanted = ConsumerKind.STREAM_FORWARDER if is_watch else ConsumerKind.RESULT_FORWARDER
+        if not (is_watch or entry or (kind and kind.is_forwarder)):
+            return
+        subject = f"{entry.name + ' at ' if entry else ''}{address} on chain {chain.chain_id}"
+        advice = (
+            replacement_advice(entry.name)
+            if entry
+            else f"Declare a forwarder in {PROJECT}, and deliver to it."
+        )
+        if not returns_calls(self.phase):
+            # For a project's entry, `find_call_problems` has said so.
+            if not entry:
+                yield f"{subject} is a forwarder, but {self.phase.name!r} returns no `Call`."
+        elif kind is not wanted:
+            actual = f"a {kind}" if kind and kind is not ConsumerKind.OTHER else "no forwarder"
+            yield f"{subject} is {actual}, but {self.phase.name!r} needs a {wanted}. {advice}"
+        else:
+            differences = [text async for text in self._compare_terms(wanted)]
+            for listed, (target, prefix) in entry.read_calls(chain.chain_id) if entry else ():
+                if not await chain.has_code(target):
+                    yield describe_missing_target(subject, listed, target, chain.chain_id)
+                if not await self._view(wanted, "isAllowed", str(target), prefix):
+                    names = CallNames.of_loaded(entry and entry.folder, chain.chain_id)
+                    differences.append(f"does not allow {names.describe_allowed(target, prefix)}")
+            if differences and is_watch and not await self._policy_admits_quorum():
+                advice = f"Its policy would need replacing too, because the phase breaks its rules. {advice}"
+            if differences:
+                yield f"{subject} {', and '.join(differences)}. {advice}"
+
+    async def _compare_terms(self, kind: ConsumerKind) -> AsyncIterator[str]:
+        phase = self.workflow.compile().phases[self.phase.index]
+        if self.creator not in (None, creator := await self._view(kind, "workflowCreator")):
+            yield f"serves the creator {creator}"
+        if await self._view(kind, "workflowNameHash") != keccak(self.workflow.name.encode()):
+            yield f"serves another workflow than {self.workflow.name!r}"
+        if (index := await self._view(kind, "phaseIndex")) != self.phase.index:
+            yield f"serves phase {index}, but {phase.name!r} is phase {self.phase.index}"
+        if kind is ConsumerKind.RESULT_FORWARDER:
+            return  # The state machine verifies a result, and the policy limits the quorum.
+        avs, number = await self._view(kind, "avs"), await self._view(kind, "operatorSetId")
+        if number != phase.operator_set_id or (phase.options.avs or avs) != avs:
+            yield f"accepts only operator set {OperatorSetId(avs, number)}, not set {phase.operator_set_id}"
+        if (threshold := await self._view(kind, "threshold")) > phase.consensus_threshold:
+            yield f"needs {threshold / 100:g}% of the stake, but the phase has {phase.consensus_threshold / 100:g}%"
+        payloads = {keccak(schedule.payload) for schedule in self.workflow.schedules}
+        if payloads and await self._view(kind, "payloadHash") not in payloads:
+            yield "accepts only another payload than the schedule has"
+
+    async def _policy_admits_quorum(self) -> bool:
+        phase = self.workflow.compile().phases[self.phase.index]
+        policy = TrustPolicy(self.chain, await self._view(ConsumerKind.STREAM_FORWARDER, "policy"))
+        rules = (await policy.state()).rules
+        numbers = {each.number for each in rules.operator_sets}
+        return phase.operator_set_id in numbers and phase.consensus_threshold >= rules.min_threshold
+
+    async def _view(self, kind: ConsumerKind, view: str, *arguments: object) -> Any:
+        return (await self.chain.view(load_contract(kind), self.consumer.account, view, *arguments))[0]
+
+    def _find_entry(self) -> "_Entry | None":
+        if project := find_project_of(self.workflow):
+            for name, spec in entries_for(self.consumer, *project).items():
+                if isinstance(spec, dict) and is_forwarder(spec):
+                    return _Entry(project[0], name, spec[CALLS_KEY])
+        return None
+
+
+class _Entry(NamedTuple):
+    """A forwarder in a project's file."""
+
+    folder: Path
+    name: str
+    calls: object
+
+    def read_calls(self, chain_id: int) -> Iterator[tuple[str, tuple[Address, bytes]]]:
+        """Yield the target as written, and the target and prefix. Entries that need more than addresses are omitted."""
+        addresses = read_addresses(self.folder, chain_id)
+        for entry in self.calls if isinstance(self.calls, list) else ():
+            with suppress(ValueError):
+                ((listed, _),) = parse_allowed_calls([entry], CALLS_KEY)
+                yield listed, convert_allowed_calls(self.folder, [entry], addresses)[0]
