@@ -9,9 +9,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer, ReportedResult
+from hourglass.testing.fakes.chain.forwarder_rules import build_forwarder
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.workflow.actions import ACTION
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, to_address
+from hourglass.workflow.series import sends_calls
 
 logger = logging.getLogger(__name__)
 MAX_NOTED_ERRORS = 5
@@ -22,7 +27,7 @@ class DeliveredResult:
     """The argument that a mock consumer function receives for each delivery."""
 
     value: Any
-    """The result, decoded to the phase's result type."""
+    """The result, decoded to the phase's result type. For a `watch`, it is the `Action` that the forwarder makes."""
     certified: ReportedResult
     """The complete struct that a real consumer contract would receive."""
 
@@ -38,7 +43,7 @@ class StubConsumer:
     phases: Sequence[Phase[Any]]
     errors: list[Exception]
     """Receives each distinct exception that the function raises."""
-    _processed: set[tuple[ExecutionId, PhaseIndex]] = field(default_factory=set)
+    _processed: set[tuple[ExecutionId, PhaseIndex, bytes]] = field(default_factory=set)
     """The results that the mock function has already received.
 
     The fake chain calls a consumer for simulated deliveries as well as real ones. This record ensures that the function
@@ -47,14 +52,15 @@ class StubConsumer:
 
     def handle_result(self, certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
         """Pass a new result to the function. Raises ConsumerReverted if the function raises."""
-        result_key = certified.execution_id, certified.phase_index
+        result_key = certified.execution_id, certified.phase_index, certified.result
         if result_key in self._processed:
             return
-        value = self.phases[certified.phase_index].result_type.decode(certified.result)
+        phase = self.phases[certified.phase_index]
+        value = (ACTION if phase.value_type is ACTION else phase.result_type).decode(certified.result)
         try:
             self.callback(DeliveredResult(value, certified))
         except Exception as error:
-            self._record(error, self.phases[certified.phase_index].name)
+            self._record(error, phase.name)
             raise ConsumerReverted.with_message(f"{type(error).__name__}: {error}") from error
         self._processed.add(result_key)
 
@@ -102,3 +108,13 @@ def build_mock_consumers(
             StubConsumer(act, workflow.phases, [] if errors is None else errors).handle_result
         )
     return consumers
+
+
+def deploy_forwarders(ledger: Ledger, creator: Address, definition: WorkflowDefinition) -> None:
+    """Give each `watch` on the source chain a forwarder that allows every call, and a gas deposit that pays for it."""
+    deployed = {
+        consumer.account: build_forwarder(ledger.home, creator, definition, index, ledger.head.number)
+        for index, consumer in definition.consumers.items()
+        if sends_calls(definition.phases[index])
+    }
+    ledger.change_state(forwarders={**ledger.latest_block.state.forwarders, **deployed})

@@ -40,7 +40,12 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
-from hourglass.testing.consumers import ConsumerCallback, build_mock_consumers, noting_consumer_errors
+from hourglass.testing.consumers import (
+    ConsumerCallback,
+    build_mock_consumers,
+    deploy_forwarders,
+    noting_consumer_errors,
+)
 from hourglass.testing.contract_answers import MockContracts, build_mock_contracts
 from hourglass.testing.default_stakes import scale_stakes
 from hourglass.testing.failing_handlers import Listener, waiting
@@ -148,6 +153,8 @@ class MemoryNetwork:
         sender = TransactionSender(self.chain, ADMIN)
         receipt = await sender.send(ExecuteWorkflow(self.workflow_id, payload_bytes(payload)))
         (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
+        if self.ledger.latest_block.state.forwarders:
+            self.ledger.mine()  # The first tick reads the start block, and a forwarder needs that block's hash.
         return started.execution_id
 
     async def run_schedule(self, schedule: Schedule, span: timedelta) -> AsyncIterator[ExecutionId]:
@@ -382,7 +389,7 @@ class MemoryNetwork:
     async def delivered(
         self, execution: ExecutionId, phase: Phase[Any], timeout_s: float = TIMEOUT_S
     ) -> None:
-        """Wait until a phase's result has been delivered to the phase's consumer.
+        """Wait until a phase's result has been delivered to the phase's consumer, or until a `watch` has acted.
 
         Args:
             execution: The execution ID.
@@ -739,7 +746,8 @@ async def memory_network(
         collector: The OTLP/HTTP endpoint to which every node sends traces.
         consumers: Functions that mock the `deliver_to` contracts, by address. Each function is called once per result,
             and retried if it raises. Its exceptions are logged, kept in `consumer_errors`, and shown with any failure
-            inside the block. Consumers without a function accept every result.
+            inside the block. Consumers without a function accept every result. The function of a `watch`'s
+            forwarder stands in for all targets, and is called once per `Action`.
         chain: Mock contracts that handlers read through `ctx.chain`, in the format of
             `hourglass.testing.contract_answers`. Their events are emitted just before the network starts.
         http: Mocks the servers behind `ctx.http`: a function from `httpx.Request` to `httpx.Response`, or an httpx
@@ -793,6 +801,7 @@ async def memory_network(
     endpoint, workflow_id, consumer_errors = MemoryChain(ledger), NO_WORKFLOW, list[Exception]()
     if not workflow.has_only_tasks:
         ledger.code.update(build_mock_consumers(workflow, consumers or {}, consumer_errors))
+        deploy_forwarders(ledger, ADMIN.address, workflow.compile())
         workflow_id = await _register_workflow(workflow, endpoint)
     hub = MemoryHub(Random(seed), faults or Faults())
     operators = tuple(account.address for account in operator_accounts)

@@ -33,7 +33,7 @@ from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.project.workflow_files import load_file, load_workflow
-from hourglass.testing.consumers import build_mock_consumers
+from hourglass.testing.consumers import build_mock_consumers, deploy_forwarders
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
@@ -79,7 +79,7 @@ class Scenario:
 
 
 def keeper(module: ModuleType) -> Scenario:
-    return Scenario(module.keeper, {module.TARGET: {"checkUpkeep(bytes)(bool,bytes)": (True, b"data")}})
+    return Scenario(module.keeper, {module.target: {"checkUpkeep": (True, b"data")}})
 
 
 def security_monitor(module: ModuleType) -> Scenario:
@@ -188,6 +188,7 @@ async def execute_on_ethereum(scenario: Scenario, visit: Visit | None = None) ->
         for log in contract.logs:
             ledger.emit_log(contract.address, log.topics, log.data)
     ledger.code.update(build_mock_consumers(workflow, {}))
+    deploy_forwarders(ledger, admin.address, definition)
     sender = TransactionSender(MemoryChain(ledger), admin)
     workflow_id = (await register(sender, definition)).event.workflow_id
     await set_consumers(sender, MemoryDeliveries(MemoryChain(ledger)), workflow_id, definition)
@@ -236,6 +237,8 @@ async def execute_on_ethereum(scenario: Scenario, visit: Visit | None = None) ->
             await visit(started[0], ledger, admin, True)
         for node in nodes:
             node.cancel()
+    state = ledger.latest_block.state
+    assert state.forwarders.keys() <= state.processed_results.keys(), "every `watch` has acted"
     return {
         phase.name: execution.phase(PhaseIndex(index)).status for index, phase in enumerate(definition.phases)
     }

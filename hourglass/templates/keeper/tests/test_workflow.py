@@ -1,5 +1,7 @@
 """Test the handler with a mock of the contract, and the workflow on an in-memory network of operators."""
 
+from hourglass import contract_address
+from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
 
@@ -13,7 +15,9 @@ async def test_nothing_is_called_while_no_upkeep_is_due() -> None:
     assert await upkeep.handler(context) is None
 
 
-async def test_operators_certify_a_due_upkeep_with_its_perform_data() -> None:
-    async with memory_network(keeper, chain={target: DUE}) as network:
-        action = await network.streamed(await network.execute(), upkeep)
-    assert action.calls == (target.performUpkeep(b"auctions 0 and 2"),)
+async def test_a_due_upkeep_is_performed_once_with_its_perform_data() -> None:
+    actions = list[DeliveredResult]()
+    forwarder = {contract_address("Forwarder"): actions.append}
+    async with memory_network(keeper, chain={target: DUE}, consumers=forwarder) as network:
+        await network.delivered(await network.execute(), upkeep)
+    assert [action.value.calls for action in actions] == [(target.performUpkeep(b"auctions 0 and 2"),)]

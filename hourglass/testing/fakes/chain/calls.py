@@ -35,6 +35,7 @@ from hourglass.chain.calls import (
     SubmitTaskResult,
     Trigger,
 )
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.errors import DefinitionError, RevertedError
 from hourglass.testing.fakes.chain.after_deadline import DeadlineAction, action_after_deadline
@@ -53,6 +54,7 @@ from hourglass.testing.fakes.chain.fee_rules import (
     require_vault_for_value,
 )
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
+from hourglass.testing.fakes.chain.forwarder_rules import perform_paid_update, perform_update
 from hourglass.testing.fakes.chain.meter_rules import MeterCall
 from hourglass.testing.fakes.chain.renewal_rules import RenewalCall
 from hourglass.testing.fakes.chain.rules import (
@@ -172,6 +174,10 @@ class CallExecutor(CallState):
                 models = self.state.models
                 changed = models[to].transact(self.state, data, self.sender, self.now, self.gas_price_wei)
                 self.state = replace(self.state, models={**models, **changed})
+            case CallContract(to=to, data=data) if to in self.state.forwarders:
+                perform_update(self, to, data)
+            case CallContract(to=to, data=data) if to == GAS_DEPOSITS and self.state.forwarders:
+                perform_paid_update(self, data)
             case CallContract():
                 pass  # The fake has no code at other addresses, so the call is a no-op.
 

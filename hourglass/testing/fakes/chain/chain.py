@@ -17,6 +17,7 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
 from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
@@ -31,6 +32,7 @@ from hourglass.testing.fakes.chain.calls import is_valid_erc1271_signature
 from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.fee_rules import installed_vault
+from hourglass.testing.fakes.chain.forwarder_rules import read_forwarder, read_gas_deposits
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
 from hourglass.testing.fakes.chain.mock_state import MockStateReads
@@ -343,6 +345,10 @@ class MemoryChain(MockStateReads):
             return self.machine.encode_result("feeVault", installed_vault(mined.state))
         if to in mined.state.models:
             return mined.state.models[to].view(data, block.timestamp)
+        if to in mined.state.forwarders:
+            return read_forwarder(to, mined.state.forwarders[to], data)
+        if to == GAS_DEPOSITS and mined.state.forwarders:
+            return read_gas_deposits(mined.state, data)
         contract = self._mock_contract(to, block)
         try:
             return b"" if contract is None else contract.call(data)
@@ -435,8 +441,9 @@ class MemoryChain(MockStateReads):
         With `after_pool`, the simulation runs after the mempool's transactions.
         """
         await self.before("estimate_gas")
-        if self.visible_state.at_cost.escrows:
-            return self.ledger.dry_run(call, sender, self._visible_head, after_pool).gas_used or GAS_USED
+        if self.visible_state.at_cost.escrows or self.visible_state.forwarders:
+            executed = self.ledger.dry_run(call, sender, self._visible_head, after_pool)
+            return max(executed.gas_used or GAS_USED, executed.min_gas)
         self.ledger.simulate(call, sender, self._visible_head, after_pool)
         return GAS_USED
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import Any
 
 from hourglass.certificate.certification import AnyTable, decode_certificate
 from hourglass.certificate.digests import ecdsa_domain_separator
@@ -279,6 +280,7 @@ class Ledger:
             gas_price_wei=gas_price_wei,
             base_fee_wei=self.base_fee_wei,
             contracts=self.contracts,
+            block_hash=self._hash_of,
         )
         executor.perform(call)
         return executor
@@ -333,7 +335,7 @@ class Ledger:
         self.mine(after_s)
         state = self.latest_block.state
         tables = {**state.tables, operator_set: (*state.tables.get(operator_set, ()), table)}
-        self._blocks[-1] = replace(self.latest_block, state=replace(state, tables=tables))
+        self.change_state(tables=tables)
         return now
 
     def create_task(
@@ -351,6 +353,10 @@ class Ledger:
         # The mailbox rejects a result in the task's creation block, and the fake mines no blocks by itself.
         self.mine()
         return task_hash
+
+    def change_state(self, **changes: Any) -> None:
+        """Replace fields of the head's contract state, as if its block had deployed or changed those contracts."""
+        self._blocks[-1] = replace(self.latest_block, state=replace(self.latest_block.state, **changes))
 
     def emit_log(self, emitter: Address, topics: Sequence[bytes], data: bytes = b"") -> None:
         """Emit an event of a third-party contract in a new block."""
@@ -414,6 +420,7 @@ class Ledger:
             contracts=self.contracts,
             gas_price_wei=self._refunded_price(transaction.plan),
             base_fee_wei=self.base_fee_wei,
+            block_hash=self._hash_of,
         )
         executor = new_executor()
         try:
@@ -421,6 +428,10 @@ class Ledger:
         except RevertedError:
             return new_executor(), False
         return executor, True
+
+    def _hash_of(self, number: int) -> bytes | None:
+        block = self.get_block(number)
+        return None if block is None else block.header.hash
 
     def _emitter_logs(self, transaction: PooledTransaction, header: Block) -> list[ChainLog]:
         topic = self.emitters.get(transaction.call.to) if isinstance(transaction.call, CallContract) else None

@@ -22,6 +22,7 @@ from hourglass.testing.fakes.chain.at_cost.state import VaultState
 from hourglass.testing.fakes.chain.consumers import ReportedResult
 from hourglass.testing.fakes.chain.cover_state import CoverState
 from hourglass.testing.fakes.chain.fee_state import FeeState
+from hourglass.testing.fakes.chain.forwarder_state import StoredForwarder
 from hourglass.testing.fakes.chain.schedule_state import StoredRenewalAccount, StoredSchedule
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionState
@@ -129,6 +130,7 @@ class ContractState:
     fees: FeeState = field(default_factory=FeeState)
     at_cost: VaultState = field(default_factory=VaultState)
     renewal_accounts: Mapping[Address, StoredRenewalAccount] = field(default_factory=dict)
+    forwarders: Mapping[Address, StoredForwarder] = field(default_factory=dict)
     models: Mapping[Address, "ContractModel"] = field(default_factory=dict)
     """Further contracts that a simulation has deployed."""
 

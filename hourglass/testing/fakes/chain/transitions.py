@@ -3,7 +3,7 @@
 Events are emitted in the same order as by `WorkflowStateMachine`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
 from hourglass.certificate.digests import inputs_hash
@@ -58,7 +58,7 @@ class CallState:
     """The block in which the call runs. A simulated call runs at the end of this block."""
     sender: Address
     gas: int = GAS_CAP
-    """The transaction's gas limit, which only the fake `Deliveries` contract checks."""
+    """The transaction's gas limit, which only the fake `Deliveries` and `StreamForwarder` contracts check."""
     code: Mapping[Address, MemoryConsumer] = field(default_factory=dict)
     """The consumer contracts by address."""
     gas_price_wei: int = 0
@@ -73,6 +73,10 @@ class CallState:
     """The transaction's sender, if this is an internal call."""
     gas_used: int = 0
     """The gas of the calls that the `AtCostVault` has measured."""
+    min_gas: int = 0
+    """The least gas limit with which a forwarder makes its calls."""
+    block_hash: Callable[[int], bytes | None] = lambda _: None
+    """Returns the hash of an earlier block."""
 
     @property
     def now(self) -> ChainTime:
@@ -88,6 +92,7 @@ class CallState:
             state.schedules,
             state.renewal_accounts,
             state.cover.buyers,
+            state.forwarders,
             state.models,
             self.code,
             self.contracts,
