@@ -24,6 +24,7 @@ from hourglass.devtools.simulator.oracle.ticks import TickOracle
 from hourglass.devtools.simulator.oracle.values import has_until
 from hourglass.devtools.simulator.oracle.vault import VaultOracle
 from hourglass.devtools.simulator.schedule_invariants import ScheduleChecker
+from hourglass.devtools.simulator.watch_target import FORWARDER
 from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.report_rules import execution_number
@@ -71,7 +72,7 @@ class EventCounts:
     scheduled: Counter[str] = field(default_factory=Counter)
     """Counts how the schedules' occurrences and events were handled, by outcome."""
     races: Counter[str] = field(default_factory=Counter)
-    """Counts the ticks and alarms whose liveness was checked."""
+    """Counts the ticks, alarms and actions that were checked."""
     checked_signatures: Counter[str] = field(default_factory=Counter)
     """Number of honest signatures checked by the oracle, by kind."""
     mutations: Counter[Mutation] = field(default_factory=Counter)
@@ -168,6 +169,7 @@ class InvariantChecker:
             self.report_violation,
             checked_counts=self.counts.checked_signatures,
         )
+        self.oracle.actions.counts = self.counts.races
 
     def report_violation(self, violation: str) -> None:
         """Record an invariant violation, ignoring duplicates."""
@@ -237,6 +239,8 @@ class InvariantChecker:
         self.money.check_block(mined)
         self.stream_fees.check_block(mined)
         self.vault.check_block(mined)
+        for violation in self.oracle.actions.check_block(mined):
+            self.report_violation(violation)
         for transaction, receipt in zip(mined.transactions, mined.receipts, strict=True):
             if transaction.sender in self.byzantine_aggregators:
                 continue
@@ -318,7 +322,7 @@ class InvariantChecker:
         return quorum_reached(table.weight_of(signers), table.total_weights, threshold)
 
     def undelivered_results(self) -> list[str]:
-        """List the results that are still pending delivery, ignoring the consumer that always reverts."""
+        """List the results that are still pending delivery, ignoring the consumers that accept no result."""
         state = self.ledger.latest_block.state
         return [
             f"phase {index} of 0x{execution_id.hex()[:8]}"
@@ -326,7 +330,7 @@ class InvariantChecker:
             for index, phase in execution.phases.items()
             if phase.completed is not None
             and (consumer := state.consumers.get((execution.workflow_id, index))) is not None
-            and consumer.account != REVERTING_CONSUMER
+            and consumer.account not in (REVERTING_CONSUMER, FORWARDER)
             and (consumer.account != CRE_RECEIVER or self._should_reach_receiver(execution_id))
             and not any(
                 (delivery.execution_id, delivery.phase_index) == (execution_id, index)
@@ -428,6 +432,8 @@ class InvariantChecker:
                     f"0x{execution_id.hex()[:8]} lost an attempt though an honest quorum was reachable:"
                     f" {_format_phase_statuses(execution)}."
                 )
+        for violation in self.oracle.actions.check_liveness(calm_since):
+            self.report_violation(violation)
         for task_hash, task in state.tasks.items():
             if task.created_at >= calm_since and task.verified is None:
                 self.report_violation(

@@ -30,6 +30,7 @@ from hourglass.chain.calls import (
 )
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
+from hourglass.devtools.simulator.adversary.actions import ActionRelayer
 from hourglass.devtools.simulator.adversary.aggregator import ByzantineAggregator
 from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing
 from hourglass.devtools.simulator.adversary.moves import Mutator
@@ -68,9 +69,11 @@ from hourglass.devtools.simulator.plan import (
 )
 from hourglass.devtools.simulator.schedules import SPARE_GAS_WEI, SimulatedSchedules
 from hourglass.devtools.simulator.slow_performer import SlowPerformer
+from hourglass.devtools.simulator.watches import STARTS_FOR_S, WATCH_PROBABILITY, Watch
 from hourglass.devtools.simulator.workflows import (
     BN254_SET,
     ECDSA_SET,
+    WATCH_TIMEOUT_S,
     all_workflows,
     insurable_workflow,
     main_workflows,
@@ -156,11 +159,12 @@ class SimulatedNetwork:
     attacker: ByzantineAggregator | None = None
     """The Byzantine aggregator, or None if all aggregators are honest."""
     tick_adversary: TickAdversary | None = None
-    """The adversary of the tick races, or None until they begin."""
+    """The adversary of a `watch` or of the tick races, or None until either begins."""
     workloads: Workloads | None = None
     paid_streams: PaidStreams | None = None
     """The paid streams, or None if this seed has no fee vault."""
     keeper: Keeper | None = None
+    watch: Watch | None = None
     agents: list[SimulatedNode] = field(default_factory=list)
     aggregators: list[SimulatedNode] = field(default_factory=list)
     consumers: Consumers = field(init=False)
@@ -251,6 +255,9 @@ class SimulatedNetwork:
             if has_keeper(seed):
                 world.keeper = Keeper(ledger, seeded_random(seed, "alarms"), ADMIN)
                 world.keeper.set_up()
+            if has_watch(seed):
+                world.watch = Watch(ledger, seeded_random(seed, "needs"), ADMIN)
+                world.watch.set_up()
             ledger.mine()
             if world.paid_streams is not None:
                 world.paid_streams.sponsor_schedules()
@@ -382,7 +389,7 @@ class SimulatedNetwork:
 
     # ── Nodes ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def activate_tick_adversary(self) -> None:
+    def activate_tick_adversary(self, only_watches: bool = False) -> None:
         """Let the Byzantine nodes race the honest ones in every tick from now on."""
         self.tick_adversary = TickAdversary(
             self.coalition,
@@ -390,7 +397,15 @@ class SimulatedNetwork:
             tuple(agent.name for agent in self.agents),
             seeded_random(self.seed, "lies in ticks"),
             partial(self._trace_tactic, "coalition"),
+            only_watches,
         )
+
+    async def attack_watch(self) -> None:
+        """Attack the `watch`. In half of the seeds, the relayer stops early, so that only aggregators send calls."""
+        self.activate_tick_adversary(only_watches=True)
+        random, trace = seeded_random(self.seed, "relayer"), partial(self._trace_tactic, "relayer")
+        relayer = ActionRelayer(derive_account("relayer of ticks"), self.coalition, random, trace)
+        await relayer.relay_for(random.choice((STARTS_FOR_S // 2, STARTS_FOR_S + WATCH_TIMEOUT_S)))
 
     def _build_agent(self, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool) -> SimulatedNode:
         name, is_committed = f"agent {index}", _is_committed_to_judge(self.seed, index)
@@ -514,7 +529,7 @@ class SimulatedNetwork:
                 contracts = aggregator_node.Contracts(
                     mailbox=MemoryMailbox(chain), get_execution_number=deliveries.get_execution_number
                 )
-                if self.paid_streams is not None or self.keeper is not None:
+                if self.paid_streams or self.keeper or self.watch:
                     contracts = replace(contracts, initiators=MemoryInitiators(chain))
                 if self.paid_streams is not None:
                     contracts = replace(
@@ -568,7 +583,7 @@ class SimulatedNetwork:
                 self.checker.check_message(data)
             else:
                 self.checker.record_aggregator_message(data)
-            if self.coalition.operators or self.attacker is not None:
+            if self.coalition.operators or self.attacker is not None or self.watch is not None:
                 self.coalition.record_message(data)
             if self.attacker is not None and not judged:
                 self.attacker.front_run(subject, data)
@@ -590,6 +605,12 @@ def has_paid_streams(seed: int) -> bool:
 def has_keeper(seed: int) -> bool:
     """Return True if this seed's extra workloads include a keeper."""
     return not has_paid_streams(seed) and seeded_random(seed, "keeper").random() < KEEPER_PROBABILITY
+
+
+def has_watch(seed: int) -> bool:
+    """Return True if this seed's extra workloads include a `watch`."""
+    has_other = has_paid_streams(seed) or has_keeper(seed)
+    return not has_other and seeded_random(seed, "actions").random() < WATCH_PROBABILITY
 
 
 def operator_sets() -> tuple[OperatorSetId, ...]:

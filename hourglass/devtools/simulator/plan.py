@@ -48,7 +48,9 @@ class FaultKind(Enum):
     OPERATOR_LIES = "Byzantine operators with less than a third of the stake send arbitrary messages"
     AGGREGATOR_LIES = "a Byzantine aggregator sends arbitrary requests, proposals and transactions"
     SCHEDULES = "timed and event-driven schedules start additional executions"
-    WORKLOADS = "the creator and a third party start streams, keepers, tasks, and triggered executions"
+    WORKLOADS = (
+        "the creator and a third party start streams, keepers, watches, tasks, and triggered executions"
+    )
     TICK_RACES = "nodes have unequal latencies, and Byzantine nodes race them in a stream and an alarm"
     FALSE_START = "a third party starts an execution for an event that never happened"
     EARLY_START = "a third party starts an execution for an event before it happens"

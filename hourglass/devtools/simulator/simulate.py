@@ -177,6 +177,8 @@ async def _run(
         )
     if world.keeper is not None:
         background_tasks.append(asyncio.create_task(world.keeper.run()))
+    if world.watch is not None:
+        background_tasks.append(asyncio.create_task(world.attack_watch()))
     async with asyncio.TaskGroup() as storm:
         for fault in faults:
             storm.create_task(_inject_when_due(world, fault))
@@ -284,7 +286,8 @@ async def wait_for_schedules(world: SimulatedNetwork) -> None:
 
     def is_busy() -> object:
         now = world.ledger.head.timestamp
-        is_early = any(owner is not None and now < owner.ends_at for owner in (world.services, world.keeper))
+        owners = world.services, world.keeper, world.watch
+        is_early = any(owner is not None and now < owner.ends_at for owner in owners)
         return is_early or world.running_executions() or world.checker.schedules.pending_starts()
 
     await _wait_while(is_busy, SCHEDULE_TIMEOUT_S)

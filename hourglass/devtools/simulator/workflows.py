@@ -5,16 +5,18 @@ therefore compute the valid results independently.
 """
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from hashlib import sha256
 from typing import Any
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.devtools.simulator.consumers import ACCEPTING_CONSUMER, CRE_RECEIVER, REVERTING_CONSUMER
+from hourglass.devtools.simulator.watch_target import CHECKER, FORWARDER, TARGET
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.calls import Call
 from hourglass.workflow.context import Context, EarlyStop, TaskContext
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 from hourglass.workflow.reducers import stake_weighted_median
 from hourglass.workflow.series import Series
@@ -32,6 +34,9 @@ MONITOR_INTERVAL_S, MONITOR_TICKS = 3, 5
 ALARM_TICKS = (2, 3)
 """The ticks at which the monitor's alarm can begin. Enough ticks follow to show that a stop came late."""
 KEEPER_INTERVAL_S, KEEPER_BACKOFF_S = 6, 20
+WATCH_INTERVAL_S, WATCH_DEPTH, WATCH_MAX_AGE_S, WATCH_GAS_LIMIT = 6, 2, 24, 400_000
+WATCH_RESTART_S, WATCH_TIMEOUT_S = 45, 80
+"""An execution ticks for a minute, so its last ticks alternate with those of its successor."""
 MAX_ALARM_LAG_S = 3
 """The longest time by which an honest operator sees the keeper's alarms begin and end later than another."""
 OBSERVATION_SPREAD = 50
@@ -228,6 +233,26 @@ def keeper_workflow(version: int) -> CompiledWorkflow:
 
 
 @cache
+def watch_workflow() -> CompiledWorkflow:
+    """Return a workflow whose `watch` makes the calls that its target requests. Its overlap is shortened."""
+    workflow = Workflow("watch", operator_set=ECDSA_SET, threshold="66.67%")
+
+    @workflow.watch(
+        every=WATCH_INTERVAL_S,
+        depth=WATCH_DEPTH,
+        restart_every=WATCH_RESTART_S,
+        deliver_to=Consumer(FORWARDER, WATCH_GAS_LIMIT),
+    )
+    async def serve(ctx: Context) -> Call | None:
+        is_due, calldata = await ctx.chain.call(TARGET, CHECKER)
+        return Call(TARGET, calldata) if is_due else None
+
+    definition = workflow.compile()
+    definition = replace(definition, phases=(replace(definition.phases[0], timeout_s=WATCH_TIMEOUT_S),))
+    return CompiledWorkflow(workflow, definition, definition_hash(definition))
+
+
+@cache
 def event_triggered_workflow() -> CompiledWorkflow:
     """Return the workflow that an event triggers. Its second phase can be signed speculatively."""
     workflow = Workflow("reaction")
@@ -291,6 +316,7 @@ def all_workflows() -> tuple[CompiledWorkflow, ...]:
         monitor_workflow(),
         keeper_workflow(1),
         keeper_workflow(2),
+        watch_workflow(),
     )
 
 

@@ -27,6 +27,7 @@ from hourglass.devtools.simulator.adversary.fees import FeeAttacker
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
 from hourglass.extensions.fees.calls import VaultCall
 from hourglass.extensions.fees.earlier.calls import MeterCall, SettlePeriod
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
@@ -102,6 +103,7 @@ class ByzantineAggregator:
             | SubmitPhaseResult
             | SubmitTaskResult
             | DeliverResult
+            | ReimbursedFeedUpdate
             | StartOccurrence
             | MeterCall
             | VaultCall,
@@ -118,7 +120,10 @@ class ByzantineAggregator:
                 return replace(call, calls=(replace(first, result=corrupt_result(first.result)), *others))
             case "FALSIFY", SettlePeriod():
                 return self._falsify_settlement(call)
-            case "FALSIFY", DeliverResult() | StartOccurrence() | MeterCall() | VaultCall():
+            case (
+                "FALSIFY",
+                DeliverResult() | ReimbursedFeedUpdate() | StartOccurrence() | MeterCall() | VaultCall(),
+            ):
                 return replace(call, data=corrupt_result(call.data))
             case _:
                 return call

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.devtools.simulator.adversary.actions import falsify_action
 from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, encode_outgoing
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
 from hourglass.testing.fakes.bus import MemoryHub
@@ -20,7 +21,7 @@ from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, Round, Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickValue, decode_continuous_metadata
+from hourglass.workflow.series import TickValue, decode_continuous_metadata, sends_calls
 from messages.subjects import PHASES, RESPONSES
 from messages.types import Attestation, Observation, Proposal
 from messages.wire import decode
@@ -64,6 +65,8 @@ class TickAdversary:
     """The names of all agents."""
     random: Random
     trace: Callable[[str], None]
+    only_watches: bool = False
+    """True if the ticks of other phases are left to the other adversaries."""
     _strategies: dict[ExecutionId, dict[Tick, Strategy]] = field(default_factory=dict)
     _excluded: dict[bytes, frozenset[str]] = field(default_factory=dict)
     """For each of the adversary's proposals, the agents that do not receive it."""
@@ -81,6 +84,8 @@ class TickAdversary:
         response = decode(data)
         if not isinstance(response, Observation | Attestation) or self._find_phase(response) is None:
             return None
+        if self.only_watches and self.random.random() < MUTATE_PROBABILITY:
+            return None  # No later period mutates these messages.
         if isinstance(response, Attestation):
             return [(subject, data)] if self._strategy(response.slot.observation_slot).attests else []
         delay = self._strategy(response.slot).observation_delay
@@ -92,7 +97,9 @@ class TickAdversary:
     def _falsify(self, true: Observation, operator: Address) -> Observation:
         """Return a Byzantine operator's observation, given the true one."""
         strategy, value, phase = self._strategy(true.slot), true.observation.value, self._find_phase(true)
-        if strategy.falsifies_values:
+        if strategy.falsifies_values and phase is not None and sends_calls(phase):
+            value = falsify_action(value, true.slot, self.coalition.ledger)
+        elif strategy.falsifies_values:
             extreme = value[:-WORD_BYTES] + self.random.choice(EXTREME_WORDS)
             value = falsify_keyed_observation(value, self.random) or extreme
         if strategy.inverts_stop_votes and phase is not None and not phase.is_stream:
@@ -185,7 +192,8 @@ class TickAdversary:
         if execution is None or not slot.tick:
             return None
         phase = state.workflows[execution.workflow_id].definition.phases[slot.phase_index]
-        return phase if PLANS[phase.phase_type].ticks else None
+        is_attacked = sends_calls(phase) if self.only_watches else PLANS[phase.phase_type].ticks
+        return phase if is_attacked else None
 
     def _call_later(self, prompt: Observation, delay: float, action: Callable[[], None]) -> None:
         phase = self._find_phase(prompt)
@@ -194,5 +202,5 @@ class TickAdversary:
         asyncio.get_running_loop().call_later(delay * interval_s, action)
 
     def _publish(self, stream: str, messages: Outgoing) -> None:
-        for subject, data in messages:
+        for subject, data in messages if self.hub.up else ():
             self.hub.store(stream, subject, data)

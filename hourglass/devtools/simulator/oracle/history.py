@@ -62,6 +62,17 @@ class ChainHistory:
                 return
             yield block
 
+    def spanning(self, time: int) -> Iterator[tuple[MinedBlock, MinedBlock]]:
+        """Yield the latest block at this Unix time and its child, on every fork that has passed the time."""
+        for child in self._blocks:
+            parent = child.parent
+            if parent is not None and parent.mined.header.timestamp <= time < child.mined.header.timestamp:
+                yield parent.mined, child.mined
+
+    def with_number(self, number: int) -> Iterator[MinedBlock]:
+        """Yield the block with this number on every fork."""
+        return (block.mined for block in self._blocks if block.number == number)
+
     def is_reorged(self, block: RecordedBlock) -> bool:
         """Return True if the block is no longer on the chain."""
         current = self.ledger.get_block(block.number)

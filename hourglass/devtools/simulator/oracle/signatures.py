@@ -16,6 +16,7 @@ from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.common.keccak import keccak
+from hourglass.devtools.simulator.oracle.actions import ActionOracle
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
 from hourglass.devtools.simulator.oracle.keyed import HEADER_BYTES, check_keyed_observation, check_keyed_root
@@ -29,6 +30,7 @@ from hourglass.devtools.simulator.oracle.values import (
     decode_trailing_int,
     has_until,
     is_keyed,
+    is_watch,
     stop_tick,
     tick_header,
     tick_interval_s,
@@ -124,10 +126,14 @@ class Oracle:
     """
     attach_values: dict[Address, Callable[[Attestation], Attestation]] = field(default_factory=dict)
     """For each operator, a function that adds the values that it claims to be behind a keyed tick's root."""
+    actions: ActionOracle = field(init=False)
     _known: set[Signed] = field(default_factory=set)
     _observations: dict[ObservationSlot, list[Observation]] = field(default_factory=lambda: defaultdict(list))
     _attestations: dict[ObservationSlot, list[Attestation]] = field(default_factory=lambda: defaultdict(list))
     _journal_losses: dict[Signed, int] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.actions = ActionOracle(self.history)
 
     def clock(self) -> float:
         """Return the simulation's true Unix time."""
@@ -151,6 +157,7 @@ class Oracle:
         else:
             problem = self._check_conflict(signed, self.history.ledger.latest_block.state)
             self._attestations[signed.slot.observation_slot].append(signed)
+            self.actions.record(signed)
         problem = problem or self.check(signed)
         if problem is not None:
             self.report_violation(
@@ -424,6 +431,9 @@ class Oracle:
             return "a CONTINUOUS phase can't be signed speculatively"
         slot, ticks = signed.slot, _tick_timetable(state, signed.slot)
         assert ticks is not None
+        if 0 < slot.tick <= ticks.total and is_watch(phase):
+            observed = self._observations[slot.observation_slot] if isinstance(slot, Slot) else ()
+            return self.actions.check_tick(signed, state, ticks.timestamp(slot.tick), observed)
         if slot.tick:
             value = signed.observation.value if isinstance(signed, Observation) else signed.result
             alarm, stop = alarm_tick(phase.name, execution.payload), value.startswith(b"\1")

@@ -95,6 +95,11 @@ def has_until(phase: PhaseDefinition) -> bool:
     return b"until=alarm," in phase.metadata
 
 
+def is_watch(phase: PhaseDefinition) -> bool:
+    """Return True if the phase is a stream of calls."""
+    return phase.is_stream and re.search(rb"block_depth=[0-9]+ calls", phase.metadata) is not None
+
+
 def decode_alarm(result: bytes) -> Alarm | None:
     """Return the alarm in a stream's result, or None for any other result."""
     try:
@@ -133,6 +138,7 @@ def claimed_ticks(
         total, count, timestamp, value = abi.decode(LATEST_VALUE_ABI, result)
         _require_total(ticks, total)
         tag, definition = (b"\4", definition_hash) if is_keyed(phase) else (b"\2", b"")
+        tag, definition = (b"\3", definition_hash) if is_watch(phase) else (tag, definition)
         signed = tag + timestamp.to_bytes(8, "big") + count.to_bytes(4, "big") + definition + value
         return {ticks.tick_at(timestamp): signed} if count else {}
     total, count, stopped, bitmap, values = abi.decode(SERIES_ABI, result)
