@@ -27,6 +27,10 @@ RELEASE_POLICY = "agent/releases/policy.py"
 CONFINEMENT, GATEWAY = "agent/sandbox/confinement.py", "agent/egress/gateway.py"
 TRUST_POLICY = "hourglass/extensions/delivery/contracts/trust_policy.py"
 ATTENDANCE = "hourglass/extensions/fees/earlier/attendance.py"
+FORWARDER = "hourglass/testing/fakes/chain/forwarder_rules.py"
+"""The forwarder's rules, which a test compares with the contract's."""
+WATCHES = "tests/simulation/test_simulated_watches.py"
+RELAYER = f"{WATCHES}::test_a_relayer_gets_no_repeated_expired_or_unlisted_call_made"
 SEEDS = "tests/simulation/test_simulator.py::test_invariants_hold_under_every_fault"
 
 BYZANTINE = (
@@ -47,6 +51,15 @@ BYZANTINE = (
         "(rejection := check_tolerance(self._reduced_phase, observed, result))",
         "(rejection := None)",
         test="tests/simulation/test_tolerances.py::test_byzantine_stake_below_the_threshold_certifies_no_false_value",
+    ),
+    Mutant(
+        "watch: the forwarder accepts a tick that preceded its latest action",
+        "a relayer gets one need served twice",
+        FORWARDER,
+        "    if observed < forwarder.acted_in_block:",
+        "    if False:",
+        symptom="a need was served twice",
+        test=RELAYER,
     ),
     Mutant(
         "unverified certificates are remembered",
@@ -568,6 +581,55 @@ MUTANTS = (
         "        elif state.pending != self.hash:",
         "        elif state.pending not in (None, self.hash):",
         test="tests/unit/operations/test_proposal_state.py::test_proposal_that_is_no_longer_pending_stops_the_registration",
+    ),
+    # Watches
+    Mutant(
+        "watch: the forwarder ignores the observed block's hash",
+        "a relayer gets a call from an orphaned block made",
+        FORWARDER,
+        " and call.block_hash(observed) != observed_hash",
+        " and False",
+        test=f"{WATCHES}::test_no_call_from_an_orphaned_block_is_made",
+    ),
+    Mutant(
+        "watch: calls never expire",
+        "a relayer gets a call made long after its tick",
+        FORWARDER,
+        "    if time + forwarder.max_age_s < call.now:",
+        "    if False:",
+        test=RELAYER,
+    ),
+    Mutant(
+        "watch: the forwarder's list ignores the function",
+        "any function of a listed target is called",
+        FORWARDER,
+        "to == target and data.startswith(prefix)",
+        "to == target",
+        test=RELAYER,
+    ),
+    Mutant(
+        "watch: operators sign an action that they did not compute",
+        "stake below the threshold gets any listed call made",
+        "hourglass/workflow/phase_tolerance.py",
+        "    if not compares_own_observation(phase):",
+        "    if sends_calls(phase) or not compares_own_observation(phase):",
+        test=f"{WATCHES}::test_byzantine_stake_below_the_threshold_gets_no_other_action_signed",
+    ),
+    Mutant(
+        "watch: ticks read one block too early",
+        "operators sign calls that an arbiter would not find in the tick's block",
+        "hourglass/workflow/tick_depth.py",
+        "    time = due - read_delay_s(depth, block_s)",
+        "    time = due - read_delay_s(depth + 1, block_s)",
+        test=RELAYER,
+    ),
+    Mutant(
+        "watch: a backup sends at once after a revert",
+        "the leader and the backup send the same action, and one pays for a revert",
+        "hourglass/extensions/delivery/jobs/stream_feeds.py",
+        "            if self._awaits_leader(tracked):",
+        "            if False:",
+        test="tests/unit/extensions/delivery/test_forwarder_work.py::test_a_reverting_call_is_sent_once_the_target_accepts_it",
     ),
     # Stream fees
     Mutant(

@@ -165,7 +165,9 @@ class StreamFeedWork(Work[TrackedFeed]):
         due = tracked.sendable_keys()
         tracked.take_second_call(due, self.now)
         if tracked.consumer is not None and due and not self.stopping.is_set():
-            if self._should_update(tracked, before):
+            if self._awaits_leader(tracked):
+                await self._fit(tracked, tracked.consumer, due, None)
+            elif self._should_update(tracked, before):
                 declined = await self._update_feed(tracked, tracked.consumer)
             elif tracked.keys_for_reserve():
                 tracked.paid_from = self.now
@@ -194,6 +196,14 @@ class StreamFeedWork(Work[TrackedFeed]):
         if error.reason in NODE_LIMIT_REASONS:
             tracked.limited_at = self.now
             tracked.shorten_backoff()
+
+    def _awaits_leader(self, tracked: TrackedFeed) -> bool:
+        """Return True if this node is a backup whose last calls reverted, and which therefore only simulates.
+
+        The leader has failed for the same reason, so its turn begins when calls would succeed again.
+        """
+        has_reverted = tracked.value.sends_calls and tracked.progress.state is WorkState.FAILING
+        return has_reverted and bool(self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]))
 
     def _should_update(self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None) -> bool:
         """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.

@@ -45,4 +45,4 @@ class TrackedForwarder(TrackedFeed):
     def record_failure(self, error: ChainError) -> None:
         """Keep the error of calls that would revert, and name their cause in the error's detail."""
         if isinstance(error, RevertedError) and error.reason is Reason.CALL_FAILS and error.data:
-            self.revert_data, error.detail = error.data, error_text(error.data)
+            self.revert_data, error.detail = error.data, f"Cause: {error_text(error.data)}"

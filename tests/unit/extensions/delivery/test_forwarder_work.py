@@ -1,0 +1,315 @@
+"""The feed job sends each due action once, on virtual time, to the in-memory forwarder. The tests sign the ticks."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import pytest
+from forwarders import prove_tick
+
+from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.streams import ProvenStreamValue
+from hourglass import Call, Consumer
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.common.keccak import keccak
+from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
+from hourglass.devtools.simulator.network import derive_account
+from hourglass.devtools.simulator.watch_target import FORWARDER, SERVE, TARGET, Need, WorkQueue, queue_in
+from hourglass.devtools.simulator.workflows import watch_workflow
+from hourglass.extensions.delivery.console_notes import describe_feeds
+from hourglass.extensions.delivery.contracts.consumer_errors import error_text
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.testing.chain_under_test import MAIN_SET_ID, open_memory_chain
+from hourglass.testing.fakes.chain.forwarder_rules import build_forwarder
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.actions import Action, encode_action
+from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.identifiers import ExecutionId
+
+CREATOR, GAS_LIMIT, DELAY_S = derive_account("creator").address, 300_000, 36
+ACCOUNTS = {account.address: account for account in map(derive_account, ("first", "second"))}
+EXECUTION = ExecutionId(b"\1" * 32)
+LEADER, BACKUP = ORDER = submission_order(list(ACCOUNTS), EXECUTION, 0)
+LED_BY_BACKUP = next(
+    execution
+    for execution in (ExecutionId(bytes([number]) * 32) for number in range(2, 99))
+    if submission_order(list(ACCOUNTS), execution, 0)[0] == BACKUP
+)
+
+
+UP_TO_DATE = [("up to date", "")] * 2
+
+
+def now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def definition_of(version: int) -> bytes:
+    return version.to_bytes(32)
+
+
+@dataclass(repr=False)
+class Scene:
+    """Two aggregators and a forwarder. A block is mined at each multiple of 12 s."""
+
+    ledger: Ledger
+    epoch: int
+    works: list[StreamFeedWork] = field(default_factory=list)
+    final_reports: list[tuple[str, str]] = field(default_factory=list)
+
+    def add_aggregator(self, address, is_allowlisted: bool) -> None:
+        async def consumer_of(*_: object) -> Consumer:
+            return Consumer(FORWARDER, GAS_LIMIT)
+
+        chain = DistantChain(self.ledger, epoch=self.epoch, latency_s=0.05)
+        work = StreamFeedWork(
+            turns=LeaderRotation(address, TimingConfig(block_s=BLOCK_S), tuple(ACCOUNTS)),
+            chain=chain,
+            consumer_of=consumer_of,
+            send=TransactionSender(chain, ACCOUNTS[address]).send,
+            sender=address,
+            creators=frozenset({CREATOR} if is_allowlisted else ()),
+            reimbursements=Reimbursements(chain, address),
+        )
+        self.works.append(work)
+
+    def change_forwarder(self, **changes: Any) -> None:
+        forwarder = self.ledger.latest_block.state.forwarders[FORWARDER]
+        self.ledger.change_state(forwarders={FORWARDER: replace(forwarder, **changes)})
+
+    def change_target(self, **changes: Any) -> None:
+        self.ledger.change_state(
+            models={TARGET: replace(queue_in(self.ledger.latest_block.state), **changes)}
+        )
+
+    async def tick(self, at: int, *, delay_s: int = DELAY_S, version: int = 1, execution=EXECUTION) -> None:
+        """Certify what the target requested `delay_s` before the time `at`."""
+        await asyncio.sleep(at + 0.3 - now())
+        blocks = self.ledger.stored_blocks(0, self.ledger.head.number)
+        *_, read = (block for block in blocks if block.header.timestamp <= self.epoch + max(0, at - delay_s))
+        data, state = queue_in(read.state).due_call(read.header.timestamp), read.state
+        calls = (Call(TARGET, data),) if data else ()
+        action = encode_action(Action(calls, FORWARDER, read.header.number, read.header.hash, GAS_LIMIT))
+        terms = state.forwarders[FORWARDER].source, state.tables[MAIN_SET_ID][-1], definition_of(version)
+        proof = prove_tick(*terms, self.epoch + at, action, version=version, number=execution[0])
+        value = ProvenStreamValue(execution, "serve", proof, CREATOR, 12, None, sends_calls=True)
+        for work in self.works:
+            work.on_value_certified((definition_of(version), 0, keccak(b"")), value)
+
+    async def ticks(self, first: int, last: int, every: int = 12) -> None:
+        for at in range(first, last + 1, every):
+            await self.tick(at)
+        await asyncio.sleep(1)
+
+    @property
+    def sent(self) -> list[tuple[int, Any]]:
+        """The block time and the sender of each transaction. None of them has reverted."""
+        blocks = list(self.ledger.stored_blocks(0, self.ledger.head.number))
+        sent = [
+            (block.header.timestamp - self.epoch, tx.sender) for block in blocks for tx in block.transactions
+        ]
+        assert all(receipt.succeeded for block in blocks for receipt in block.receipts), sent
+        return sent
+
+    @property
+    def served(self) -> list[int]:
+        return list(queue_in(self.ledger.latest_block.state).served)
+
+    def report(self, aggregator: int = 0) -> tuple[str, str]:
+        """Return an aggregator's state of the forwarder, and the error that it reports in `GET /progress`."""
+        work = self.works[aggregator]
+        execution = next(iter(work.feeds.values())).value.execution_id
+        (status,), (note,) = work.status(execution), describe_feeds(work, [execution])
+        assert note.is_problem == (status["state"] not in ("up to date", "due"))
+        return status["state"], (note.revert_data and error_text(note.revert_data)) or ""
+
+
+def play(due_s: list[int], story: Callable[[Scene], Awaitable[None]], is_allowlisted: bool = False) -> Scene:
+    """Run a story, and one more minute, with needs that are due at these times."""
+
+    async def mine(ledger: Ledger) -> None:
+        while True:
+            await asyncio.sleep(BLOCK_S)
+            ledger.mine(BLOCK_S)
+
+    async def run() -> Scene:
+        async with open_memory_chain() as world, asyncio.TaskGroup() as group:
+            ledger = world.chain.ledger
+            ledger.auto_mine, scene = False, Scene(ledger, ledger.head.timestamp)
+            forwarder = build_forwarder(ledger.home, CREATOR, watch_workflow().definition, 0, 0)
+            queue = WorkQueue(tuple(Need(scene.epoch + at) for at in due_s))
+            ledger.change_state(forwarders={FORWARDER: forwarder}, models={TARGET: queue})
+            scene.change_forwarder(
+                source=replace(forwarder.source, operator_set=MAIN_SET_ID),
+                definitions=frozenset({definition_of(1)}),
+                allowed=((TARGET, SERVE),),
+            )
+            for address in ORDER:
+                scene.add_aggregator(address, is_allowlisted)
+            tasks = [group.create_task(each) for each in (mine(ledger), *(w.run(group) for w in scene.works))]
+            await story(scene)
+            await asyncio.sleep(60)
+            scene.final_reports = [scene.report(0), scene.report(1)]
+            for task in tasks:
+                task.cancel()
+        return scene
+
+    return run_simulated(run, 0)
+
+
+def test_a_due_call_lands_in_the_block_after_its_tick_and_is_not_sent_again() -> None:
+    """The ticks up to 96 s still read blocks without the action."""
+    scene = play([24], lambda scene: scene.ticks(12, 180))
+    assert (scene.sent, scene.served) == ([(72, LEADER)], [0])
+    assert scene.final_reports == UP_TO_DATE
+    (transaction,) = scene.ledger.get_block(scene.ledger.head.number - 14).transactions
+    assert transaction.call.to == GAS_DEPOSITS
+
+
+def test_idle_ticks_cause_no_transaction() -> None:
+    scene = play([], lambda scene: scene.ticks(12, 180))
+    assert (scene.sent, scene.final_reports) == ([], UP_TO_DATE)
+
+
+def test_a_backlog_acts_at_the_first_tick_that_saw_the_previous_action() -> None:
+    scene = play([24] * 5, lambda scene: scene.ticks(12, 240))
+    assert scene.sent == [
+        (72, LEADER),
+        (72 + DELAY_S + BLOCK_S, LEADER),
+        (72 + 2 * (DELAY_S + BLOCK_S), LEADER),
+    ]
+    assert scene.served == [0, 1, 2, 3, 4]
+
+
+def test_a_tick_of_the_start_block_acts_once_that_block_has_a_child() -> None:
+    scene = play([0], lambda scene: scene.tick(0))
+    assert (scene.sent, scene.final_reports) == ([(24, LEADER)], UP_TO_DATE)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "cause"),
+    [("reverts_during", "reverts with paused"), ("asks_for_unlisted_during", "CallNotAllowed")],
+)
+def test_a_failing_call_is_reported_instead_of_sent_until_the_need_goes(obstacle: str, cause: str) -> None:
+    async def story(scene: Scene) -> None:
+        scene.change_target(**{obstacle: range(2**32)})
+        await scene.ticks(12, 180)
+        for aggregator in (0, 1):
+            state, error = scene.report(aggregator)
+            assert (state, cause in error) == ("failing", True)
+        scene.change_target(needs=())
+        await scene.ticks(192, 216)
+        assert scene.report() == ("up to date", "")
+        assert scene.report(1)[1] == ""
+
+    scene = play([24], story)
+    assert (scene.sent, scene.final_reports) == ([], UP_TO_DATE)
+
+
+@pytest.mark.parametrize("every", [12, 60])
+@pytest.mark.parametrize("failing_s", [120, 180, 300])
+def test_a_failing_call_neither_delays_the_next_call_nor_makes_the_backup_send_it_too(
+    every: int, failing_s: int
+) -> None:
+    async def story(scene: Scene) -> None:
+        scene.change_target(asks_for_unlisted_during=range(scene.epoch + failing_s - DELAY_S))
+        await scene.ticks(every, failing_s + 60, every)
+
+    scene = play([24], story)
+    assert scene.sent == [(failing_s + BLOCK_S, LEADER)]
+    assert scene.final_reports == UP_TO_DATE
+
+
+def test_a_reverting_call_is_sent_once_the_target_accepts_it() -> None:
+    async def story(scene: Scene) -> None:
+        scene.change_target(reverts_during=range(scene.epoch + 240))
+        await scene.ticks(12, 300)
+
+    scene = play([24], story)
+    assert scene.sent == [(252, LEADER)]
+    assert scene.final_reports == UP_TO_DATE
+
+
+@pytest.mark.parametrize("every", [12, 60, 3_600])
+def test_the_backup_sends_the_call_after_one_turn_if_the_leader_is_down(every: int) -> None:
+    async def story(scene: Scene) -> None:
+        await scene.tick(0)
+        await asyncio.sleep(30)
+        scene.works[0].chain.is_down = True
+        await scene.ticks(60, 180, every)
+
+    assert play([24], story).sent == [(60 + 3 * BLOCK_S, BACKUP)]
+
+
+def test_the_backup_drains_a_backlog_if_the_leader_fails_after_one_action() -> None:
+    async def story(scene: Scene) -> None:
+        await scene.ticks(12, 84)
+        scene.works[0].chain.is_down = True
+        await scene.ticks(96, 240)
+
+    scene = play([24] * 5, story)
+    assert ([sender for _, sender in scene.sent], scene.served) == ([LEADER, BACKUP, BACKUP], [0, 1, 2, 3, 4])
+
+
+def test_two_overlapping_executions_with_different_leaders_act_once_for_each_need() -> None:
+    async def story(scene: Scene) -> None:
+        for at in range(12, 240, 12):
+            await scene.tick(at)
+            await scene.tick(at + 5, execution=LED_BY_BACKUP)
+
+    scene = play([24, 120], story)
+    assert (scene.sent, scene.served) == ([(72, BACKUP), (168, BACKUP)], [0, 1])
+
+
+@pytest.mark.parametrize(("trusted", "sender"), [((1, 2), BACKUP), ((1,), LEADER), ((2,), BACKUP)])
+def test_of_two_versions_only_the_latest_trusted_one_acts(trusted: tuple[int, ...], sender) -> None:
+    async def story(scene: Scene) -> None:
+        scene.change_forwarder(definitions=frozenset(map(definition_of, trusted)))
+        for at in range(12, 240, 12):
+            await scene.tick(at)
+            await scene.tick(at + 5, version=2, execution=LED_BY_BACKUP)
+
+    scene = play([24, 120], story)
+    assert (scene.sent, scene.served) == ([(72, sender), (168, sender)], [0, 1])
+
+
+def test_without_a_deposit_nothing_is_sent_until_the_creator_funds_one() -> None:
+    async def story(scene: Scene) -> None:
+        scene.change_forwarder(is_funded=False)
+        await scene.ticks(12, 180)
+        assert (scene.sent, scene.report()) == ([], ("declined", ""))
+        scene.change_forwarder(is_funded=True)
+        await scene.ticks(192, 300)
+
+    scene = play([24], story)
+    ((time, _),) = scene.sent
+    assert time <= 180 + 60 + 2 * BLOCK_S
+
+
+@pytest.mark.parametrize(("is_funded", "to"), [(False, FORWARDER), (True, GAS_DEPOSITS)])
+def test_an_allowlisted_creator_is_served_with_or_without_a_deposit(is_funded: bool, to) -> None:
+    async def story(scene: Scene) -> None:
+        scene.change_forwarder(is_funded=is_funded)
+        await scene.ticks(12, 120)
+
+    scene = play([24], story, is_allowlisted=True)
+    blocks = scene.ledger.stored_blocks(0, scene.ledger.head.number)
+    assert scene.sent == [(72, LEADER)]
+    assert [transaction.call.to for block in blocks for transaction in block.transactions] == [to]
+
+
+def test_an_action_that_a_reorg_removes_is_made_again_once() -> None:
+    async def story(scene: Scene) -> None:
+        await scene.ticks(12, 84)
+        scene.ledger.reorg(2)
+        scene.ledger.mine(scene.epoch + 84 - scene.ledger.head.timestamp)
+        assert scene.served == []
+        await scene.ticks(96, 120)
+        assert scene.served == [0]
+        await scene.ticks(132, 180)
+
+    assert play([24], story).served == [0]
