@@ -30,6 +30,7 @@ from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.alerts.watch import EVALUATION_INTERVAL_S
+from hourglass.testing.consumers import deploy_forwarders
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer
@@ -276,6 +277,7 @@ def simulate(
 def _deploy(ledger: LongLedger, workflow: Workflow, admin: Account) -> None:
     ledger.contracts = build_mock_contracts({POOL: {"paused()(bool)": False}})
     ledger.code[CONSUMER] = MemoryConsumer()
+    deploy_forwarders(ledger, admin.address, workflow.compile())
     ledger.send(RegisterWorkflow(workflow.compile()), admin)
     for _ in range(200):  # aggregators measure the block time
         ledger.mine(BLOCK_S)

@@ -24,6 +24,10 @@ FEED_PROBLEMS = {
     "halted": DisplayState(Icon.FAILED, "Feed halted"),
     "declined": DisplayState(Icon.WARNING, "Feed not updated"),
 }
+FORWARDER_PROBLEMS = {
+    "failing": DisplayState(Icon.FAILED, "Calls failing"),
+    "declined": DisplayState(Icon.WARNING, "Calls not sent"),
+}
 UNPAID_NOTICE_S = 1.5 * FEED_REFRESH_INTERVAL_S
 """The time after which a node has read its feed again, and so knows whether a backup has sent a declined update."""
 
@@ -54,21 +58,23 @@ def describe_feeds(job: StreamFeedWork, executions: Collection[ExecutionId]) -> 
         for tracked in job.feeds.values()
         if job.now - tracked.unpaid_since > UNPAID_NOTICE_S
     }
-    refusals = {
-        (tracked.value.execution_id, tracked.key[1]): tracked.revert_data for tracked in job.feeds.values()
-    }
+    feeds = {(tracked.value.execution_id, tracked.key[1]): tracked for tracked in job.feeds.values()}
     for execution_id in (source for source in sources if source in executions):
         for status in job.status(execution_id):
             error = f": {status['error']}" if status["error"] else ""
-            sentence = f"Feed {status['feed']} on chain {status['chain_id']}: {status['state']}{error}"
+            feed = feeds[execution_id, status["phase"]]
+            kind, problems = (
+                ("Forwarder", FORWARDER_PROBLEMS) if feed.value.sends_calls else ("Feed", FEED_PROBLEMS)
+            )
+            sentence = f"{kind} {status['feed']} on chain {status['chain_id']}: {status['state']}{error}"
             obstacle = Reason.FEED_UNPAID if (execution_id, status["phase"]) in unpaid else None
             yield DeliveryNote(
                 execution_id,
                 status["phase"],
                 sentence,
-                FEED_PROBLEMS.get(status["state"]),
+                problems.get(status["state"]),
                 obstacle,
-                refusals[execution_id, status["phase"]],
+                feed.revert_data,
             )
 
 

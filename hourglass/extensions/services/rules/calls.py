@@ -7,7 +7,7 @@ from hourglass.extensions.schedules.contracts.status import format_time
 from hourglass.extensions.services.facts import Receiver, ServiceFacts
 from hourglass.extensions.services.health import ServiceProblem
 from hourglass.extensions.services.rules.common import AT_RISK, GRACE_S, UNHEALTHY, build_problem
-from hourglass.extensions.services.rules.phases import current_reports
+from hourglass.extensions.services.rules.phases import current_reports, has_check
 from hourglass.reasons import Reason
 from hourglass.workflow.series import decode_continuous_metadata, sends_calls
 from hourglass.workflow.tick_depth import read_delay_s
@@ -30,8 +30,11 @@ def judge_calls(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProb
         phase
         for report in current_reports(facts)
         for phase in report["phases"]
-        if (phase["execution"], phase["phase"]) in own
+        if (phase["execution"], phase["phase"]) in own and has_check(phase)
     ]
+    # An aggregator that has missed the later ticks still reports the calls of its last one.
+    latest_s = min((phase["checked_s_ago"] or 0 for phase in phases), default=0)
+    phases = [phase for phase in phases if (phase["checked_s_ago"] or 0) <= latest_s + GRACE_S]
     if not (times := [phase["calls_since"] for phase in phases if "calls_since" in phase]):
         return
     plan, due_at = decode_continuous_metadata(definition.metadata), min(times)
@@ -42,8 +45,11 @@ def judge_calls(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProb
     subject = f"{receiver.address} on chain {receiver.chain_id}"
     if data := next((phase["revert_data"] for phase in phases if "revert_data" in phase), None):
         # One failure may only mean that somebody else did the work after the operators had checked.
+        is_repeated = is_overdue and (
+            plan.interval_s <= GRACE_S or facts.now > due_at + plan.interval_s + GRACE_S
+        )
         detail = f"The forwarder {subject} does not act: {error_text(bytes.fromhex(data[2:]))}"
-        yield build_problem(UNHEALTHY if is_overdue else AT_RISK, Reason.CALL_FAILS, detail)
+        yield build_problem(UNHEALTHY if is_repeated else AT_RISK, Reason.CALL_FAILS, detail)
     elif is_overdue:
         detail = (
             f"The forwarder {subject} has not made the calls that have been due since {format_time(due_at)}."
