@@ -1,5 +1,6 @@
 """Builds a project's bundle."""
 
+import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -21,7 +22,7 @@ from hourglass.releases.manifest import (
     WorkflowEntry,
 )
 from hourglass.releases.selection import read_lock, read_project
-from hourglass.releases.source_checks import find_uses
+from hourglass.releases.source_checks import Use, find_uses
 from hourglass.releases.text import escaped, quoted
 from hourglass.workflow.authoring import Workflow
 
@@ -61,6 +62,7 @@ def load_declarations(folder: Path, specs: Sequence[str], files: Mapping[str, by
         _check_abi_files(root, files)
     _check_imports(root, set(sys.modules) - modules_before, files)
     uses = find_uses(files, (spec.partition(":")[0] for spec in relative_specs))
+    _check_named_abi_files(root, uses.abi_files, files)
     chains = tuple(sorted({chain_id for workflow in workflows.values() for chain_id in workflow.chains}))
     return Manifest(
         tuple(sorted(_entry(workflow, spec) for spec, workflow in workflows.items())),
@@ -124,6 +126,21 @@ def _check_abi_files(root: Path, files: Mapping[str, bytes]) -> None:
                 Reason.BUNDLE_INCOMPLETE,
                 f"The workflows read the ABI file {quoted(path)}, which the bundle omits. Write its path as a plain "
                 "string in `contract()` or add it to `release.include`, and do not list it in `release.exclude`.",
+            )
+
+
+def _check_named_abi_files(root: Path, uses: Iterable[Use], files: Mapping[str, bytes]) -> None:
+    """Raise ReleaseError if the code names an ABI file that the bundle lacks, even in a handler."""
+    for use in uses:
+        if use.name not in files:
+            problem = (
+                "the bundle omits. Keep it in the project and in `release.include`, and not in `release.exclude`"
+                if os.path.isfile(root / use.name)
+                else "does not exist. Add the file, or correct the path"
+            )
+            raise ReleaseError(
+                Reason.BUNDLE_INCOMPLETE,
+                f"{escaped(use.place)} reads the ABI file {quoted(use.name)}, which {problem}.",
             )
 
 

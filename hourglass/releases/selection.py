@@ -6,7 +6,6 @@ local to a machine.
 
 import io
 import os
-import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from itertools import islice
@@ -14,8 +13,9 @@ from pathlib import Path
 
 from hourglass.errors import ReleaseError
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT
+from hourglass.project.contract_objects import ABI_FILE_SUFFIXES
 from hourglass.reasons import Reason
-from hourglass.releases.abi_files import find_abi_paths
+from hourglass.releases.abi_files import bundle_path, find_abi_uses
 from hourglass.releases.archive import entry_size
 from hourglass.releases.build_rules import ALL_RULES, CURRENT_RULES, BuildRules
 from hourglass.releases.config import ReleaseConfig
@@ -85,11 +85,14 @@ def read_project(folder: Path, config: ReleaseConfig, rules: BuildRules = CURREN
         raise ReleaseError(
             Reason.BUNDLE_TOO_LARGE, f"It has more than {MAX_FILES:,} files, reached at {quoted(paths[-1])}."
         )
-    files, total, walked = {}, 0, len(paths)
-    for index, path in enumerate(paths):
+    files, total = {}, 0
+    abi_files: set[str] = set()
+    # Modules come first, because they name the ABI files.
+    pending = sorted(paths, key=lambda path: not path.endswith(".py"))
+    for path in pending:
         check_path(path)
         _check_link(root, path, paths)
-        files[path] = _normalized(path, _read(root, path), rules, is_abi=index >= walked)
+        files[path] = _normalized(path, _read(root, path), rules, is_abi=path in abi_files)
         total += entry_size(len(files[path]))
         if total > MAX_BUNDLE_BYTES:
             largest = max(files, key=lambda name: len(files[name]))
@@ -100,18 +103,21 @@ def read_project(folder: Path, config: ReleaseConfig, rules: BuildRules = CURREN
         if kind := key_in(path, files[path]):
             raise ReleaseError(Reason.KEY_IN_BUNDLE, f"{quoted(path)} looks like {kind}.")
         if path.endswith(".py"):
-            # The loop also visits the paths that are appended here.
-            paths += sorted(set(_abi_files(root, path, files[path], config)) - set(paths))
-    return files
+            abi_files.update(_abi_files(root, path, files[path], config))
+            added = sorted(abi_files.difference(paths))
+            paths += added
+            pending += added
+    return {path: files[path] for path in paths}
 
 
 def _abi_files(root: Path, module: str, source: bytes, config: ReleaseConfig) -> Iterator[str]:
     """Yield the existing files that a module passes to `contract`, unless `exclude` lists them."""
-    folder = "" if (root / PROJECT).is_file() else posixpath.dirname(module)
-    for written in find_abi_paths(source):
-        path = posixpath.normpath(posixpath.join(folder, written))
+    for use in find_abi_uses(source):
+        if use.path is None or not use.path.lower().endswith(ABI_FILE_SUFFIXES):
+            continue
+        path = bundle_path(use.path, module, (root / PROJECT).is_file())
         if path.startswith(("/", "../")) or not os.path.isfile(root / path):
-            continue  # Loading the workflow reports the cause.
+            continue  # The build reports the cause.
         if not _is_excluded(Path(path), Patterns(config.exclude)):
             _link_target(root, path)
             yield path

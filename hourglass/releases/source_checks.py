@@ -7,7 +7,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from posixpath import dirname, join, normpath
 
+from hourglass.project.contract_addresses import PROJECT
 from hourglass.project.workflow_files import SOURCE_FOLDER
+from hourglass.releases.abi_files import bundle_path, find_abi_uses
 
 PROVIDED_MODULES = frozenset({"hourglass", "httpx", *sys.stdlib_module_names})
 IMPORT_ERRORS = frozenset({"ImportError", "ModuleNotFoundError"})
@@ -36,6 +38,10 @@ class SourceUses:
     """Imports that neither the bundle nor the agent provides. `from a import b` appears as `a.b`."""
     paths: list[Use] = field(default_factory=list)
     """String constants that may be relative paths."""
+    abi_files: list[Use] = field(default_factory=list)
+    """The files that `contract` reads, by their path in the project."""
+    unresolved_abis: list[Use] = field(default_factory=list)
+    """Calls of `contract` in a function, whose `abi` is computed. `name` is empty."""
     needs_project_roots: bool = False
     """True if a module is found only because the project folder and `src` are on the import path."""
     syntax_errors: list[Use] = field(default_factory=list)
@@ -74,6 +80,11 @@ def find_uses(
             elif not is_optional:
                 uses.imports.append(Use(name, file, line))
         uses.paths += (Use(path, file, line) for path, line in _path_constants(tree))
+        for abi in find_abi_uses(files[file]):
+            if abi.path is not None:
+                uses.abi_files.append(Use(bundle_path(abi.path, file, PROJECT in files), file, abi.line))
+            elif abi.is_in_function:
+                uses.unresolved_abis.append(Use("", file, abi.line))
         new = sorted((files.keys() & found) - seen)
         seen.update(new)
         pending += new

@@ -65,6 +65,11 @@ async def check_bundle(
             f"{use.place}: Python {python}, which operators run, cannot parse this: {use.name}."
             for use in uses.syntax_errors
         ),
+        *(
+            f"{use.place}: the `abi` of this `contract()` is computed, so the build cannot check that the bundle has "
+            "its file. Write the path as a plain string, or create the contract object outside the function."
+            for use in uses.unresolved_abis
+        ),
     ):
         warn(warning)
     if not loads:
