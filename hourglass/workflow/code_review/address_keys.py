@@ -1,103 +1,75 @@
-"""Finds lookups in sets and dicts that miss an equal address, because its forms have different hashes."""
+"""Finds lookups in sets and dicts that can miss an equal address, because its forms have different hashes.
+
+A missed key is a wrong branch that all operators sign. A lookup that involves an address is therefore reported unless
+the key is known to have the form of the container's keys.
+"""
 
 import ast
 from collections.abc import Iterator
-from dataclasses import dataclass
-from enum import Enum, auto
 
-from hourglass.workflow.addresses import address_bytes
-from hourglass.workflow.code_review.contract_uses import chain_method
+from hourglass.workflow.code_review.address_forms import Form, FormInference, addresses_in, form_of
 from hourglass.workflow.code_review.names import NameResolver
-from hourglass.workflow.identifiers import Address
 
-
-class _Form(Enum):
-    """The forms of an address that share a hash."""
-
-    BYTES = auto()
-    CHECKSUMMED = auto()
-    OTHER_CASE = auto()
+_DICT_METHODS = ("get", "pop", "setdefault")
+_SET_METHODS = ("difference", "discard", "intersection", "isdisjoint", "issubset", "issuperset", "remove")
+_HASHED_TYPES = ("Counter", "defaultdict", "dict", "frozenset", "set")
 
 
 def find_mixed_address_lookups(function: ast.AST, names: NameResolver) -> Iterator[ast.expr]:
-    """Yield each lookup whose key is an address in a form that none of the container's addresses has."""
-    forms = _Forms(names, set())
-    forms.find_decoded_names(function)
+    """Yield each lookup in which an address may have another form than the container's keys."""
+    forms = FormInference(function, names)
     for node in ast.walk(function):
         match node:
             case (
                 ast.Compare(key, [ast.In() | ast.NotIn()], [container])  # codespell:ignore
                 | ast.Subscript(value=container, slice=key)
-                | ast.Call(func=ast.Attribute(value=container, attr="get"), args=[key, *_])
             ):
-                stored, wanted = forms.of_keys(container), forms.of(key)
-                if wanted is not None and any(wanted not in each for each in stored):
-                    yield node
+                pass
+            case ast.Call(func=ast.Attribute(value=container, attr=method), args=[key, *_]) if method in (
+                *_DICT_METHODS,
+                *_SET_METHODS,
+            ):
+                pass
+            case ast.BinOp(key, ast.BitAnd() | ast.Sub(), container) | ast.Compare(key, [_], [container]) if (
+                _is_hashed(key, names)
+            ):
+                pass
+            case _:
+                continue
+        # Only a mapping takes an address as its index.
+        is_mapping = (Form.BYTES, True) in forms.of(key) and _is_indexing(node)
+        if (is_mapping or _is_hashed(container, names)) and _can_miss(key, container, forms, names):
+            yield node
 
 
-@dataclass(frozen=True, slots=True)
-class _Forms:
-    names: NameResolver
-    decoded: set[str]
-    """The variables that hold values from calls or events."""
-
-    def find_decoded_names(self, function: ast.AST) -> None:
-        pairs: list[tuple[ast.expr, ast.expr]] = []
-        for node in ast.walk(function):
-            match node:
-                case (
-                    ast.Assign(targets=[target], value=value)
-                    | ast.AnnAssign(target=target, value=ast.expr() as value)
-                    | ast.NamedExpr(target=target, value=value)
-                    | ast.For(target=target, iter=value)
-                    | ast.comprehension(target=target, iter=value)
-                ):
-                    pairs.append((target, value))
-        count = -1
-        while count < len(self.decoded):
-            count = len(self.decoded)
-            for target, value in pairs:
-                if self._is_decoded(value) and not isinstance(target, ast.Subscript | ast.Attribute):
-                    self.decoded.update(each.id for each in ast.walk(target) if isinstance(each, ast.Name))
-
-    def of_keys(self, container: ast.expr) -> list[set[_Form]]:
-        """Return the forms in which a set or a dict holds each of its addresses."""
-        match self.names.follow_assignments(container):
-            case ast.Set(elts=items) | ast.Dict(keys=items):
-                keys = [self.names.resolve_constant(item) for item in items if item is not None]
-            case other:
-                value = self.names.resolve_constant(other)
-                keys = list(value) if isinstance(value, set | frozenset | dict) else []
-        forms: dict[bytes, set[_Form]] = {}
-        for key in keys:
-            if (raw := address_bytes(key)) is not None:
-                forms.setdefault(raw, set()).add(_form_of(key, raw))
-        return list(forms.values())
-
-    def of(self, key: ast.expr) -> _Form | None:
-        """Return the form of an expression if it is an address, or None if that is unknown."""
-        value = self.names.resolve_constant(key)
-        if (raw := address_bytes(value)) is not None:
-            return _form_of(value, raw)
-        match self.names.follow_assignments(key):
-            case ast.Attribute(attr="emitter" | "operator"):
-                return _Form.BYTES
-            case ast.Call(func=ast.Name(id="str"), args=[inner]) if self.of(inner) is not None:
-                return _Form.CHECKSUMMED
-        return _Form.CHECKSUMMED if self._is_decoded(key) else None
-
-    def _is_decoded(self, node: ast.expr) -> bool:
-        match node:
-            case ast.Name(id=name):
-                return name in self.decoded
-            case ast.Await(value=inner) | ast.Attribute(value=inner) | ast.Subscript(value=inner):
-                return self._is_decoded(inner)
-            case ast.Call(func=ast.Attribute(attr="args")):
-                return True
-        return chain_method(node, self.names) in ("call", "read")
+def _is_indexing(node: ast.expr) -> bool:
+    return isinstance(node, ast.Subscript) or (
+        isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "get"
+    )
 
 
-def _form_of(address: object, raw: bytes) -> _Form:
-    if isinstance(address, bytes):
-        return _Form.BYTES
-    return _Form.CHECKSUMMED if str(address) == str(Address(raw)) else _Form.OTHER_CASE
+def _is_hashed(container: ast.expr, names: NameResolver) -> bool:
+    match names.follow_assignments(container):
+        case ast.Set() | ast.Dict() | ast.SetComp() | ast.DictComp():
+            return True
+        case ast.Call(func=ast.Attribute(value=owner, attr="keys" | "copy")):
+            return isinstance(names.resolve_constant(owner), set | dict)
+        case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)):
+            return name in _HASHED_TYPES
+    return isinstance(names.resolve_constant(container), set | frozenset | dict)
+
+
+def _can_miss(key: ast.expr, container: ast.expr, forms: FormInference, names: NameResolver) -> bool:
+    wanted, stored = forms.of(key), forms.of(container)
+    if not (wanted and stored and any(is_address for _, is_address in wanted | stored)):
+        return False
+    wanted_forms = {form for form, _ in wanted}
+    held: dict[bytes, set[Form]] = {}
+    for address, raw in addresses_in(names.resolve_constant(container)):
+        # An address without letters is both checksummed and lowercase.
+        held.setdefault(raw, set()).update(
+            {form_of(address, raw), *([Form.LOWERCASE] * (str(address) == f"0x{raw.hex()}"))}
+        )
+    if held:
+        return any(not wanted_forms <= each for each in held.values())
+    return len(wanted_forms | {form for form, _ in stored}) > 1

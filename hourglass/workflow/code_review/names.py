@@ -78,7 +78,7 @@ class NameResolver:
             )
             self._locals[argument.arg] = resolved
             self._pending_assignments.pop(argument.arg, None)
-        self._assignments = dict(self._pending_assignments)
+        self._assignments = _without_cycles(self._pending_assignments)
 
     def resolve(self, expression: ast.AST) -> ResolvedName:
         """Resolve a name, an attribute access, or a call to a class or to a function with a return annotation."""
@@ -240,10 +240,25 @@ def _assigned_names(node: ast.AST) -> Iterator[str]:
 def _iter_assignments(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
     for child in ast.walk(node):
         match child:
-            case ast.Assign(targets=[ast.Name(id=name)], value=value):
+            case (
+                ast.Assign(targets=[ast.Name(id=name)], value=value)
+                | ast.AnnAssign(target=ast.Name(id=name), value=ast.expr() as value)
+            ):
                 yield name, value
             case ast.withitem(context_expr=value, optional_vars=ast.Name(id=name)):
                 yield name, value
+
+
+def _without_cycles(assignments: dict[str, ast.expr]) -> dict[str, ast.expr]:
+    """Drop the variables that depend on themselves, as in `x = bytes(x)`. Following one would never end."""
+    used = {
+        name: {each.id for each in ast.walk(value) if isinstance(each, ast.Name)} & assignments.keys()
+        for name, value in assignments.items()
+    }
+    kept: dict[str, ast.expr] = {}
+    while ready := [name for name in used.keys() - kept.keys() if used[name] <= kept.keys()]:
+        kept |= {name: assignments[name] for name in ready}
+    return kept
 
 
 def _local_imports(node: ast.AST) -> Iterator[tuple[str, ResolvedName]]:

@@ -14,6 +14,7 @@ from types import FunctionType
 from typing import Any
 
 from hourglass.workflow.abi_signatures import parse_event_signature
+from hourglass.workflow.actions import ACTION
 from hourglass.workflow.authored_phase import Phase, event_filters_of
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.address_keys import find_mixed_address_lookups
@@ -94,7 +95,8 @@ def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]
     """Lint all handlers of a workflow. Return the findings by phase, each phase's sorted by file and line."""
     sources, findings = SourceCache(read), []
     for phase in workflow.phases:
-        observes = PLANS[phase.phase_type].observes
+        # The stream of `Workflow.watch` has no tolerance: an operator signs only the calls that it computed itself.
+        observes = PLANS[phase.phase_type].observes and phase.value_type is not ACTION
         entry_points: list[_EntryPoint] = [
             (phase.handler, not observes, True),
             (phase.watch, False, True),

@@ -93,8 +93,8 @@ TUPLE_AS_TRUTH = CodeRule("truth_value", "gives a tuple, which is always true", 
 NOT_READ = CodeRule("truth_value", "only describes a call", "write `await ctx.chain.read(…)` around the call")
 ADDRESS_KEY = CodeRule(
     "address_key",
-    "misses an equal address, because bytes and strings in each letter case have different hashes",
-    "use a list, or `str(Address.parse(address))` for the keys and the lookup",
+    "can miss an equal address, because bytes and strings in each letter case have different hashes",
+    "use a list, or `str(Address.parse(address))` for both the keys and the lookup",
 )
 NOT_IN_AFTER = CodeRule(
     "not_in_after", "fails: the phase is not in this phase's `after`", "add it there, or read another result"
@@ -105,6 +105,7 @@ RULE_NAMES = frozenset(
     for rule in (
         *(CLOCK, TIME_ZONE, RANDOMNESS, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
         *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER, *FAILS_IN_SANDBOX),
+        *(INVALID_CALL, NEVER_MATCHES, UNDECODED, ADDRESS_KEY),
     )
 )
 """The names of all rules."""
