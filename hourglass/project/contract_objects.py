@@ -9,7 +9,7 @@ from hourglass.project.contract_addresses import find_caller_project, look_up_ad
 from hourglass.secrets.files import decode_text
 from hourglass.workflow.abi_json import AbiSource, read_declarations
 from hourglass.workflow.abi_signatures import FunctionSignature
-from hourglass.workflow.calls import Contract
+from hourglass.workflow.calls import Contract, chain_of
 from hourglass.workflow.contract_abi import ContractAbi
 from hourglass.workflow.identifiers import Address, strip_chain_prefix, to_address
 
@@ -27,10 +27,10 @@ def contract(
     """Return a contract object, whose functions create calls and whose events serve as signatures.
 
     Args:
-        name_or_address: A name in `addresses.json`, as for `contract_address`, or an address.
+        name_or_address: A name in `addresses.json`, as for `contract_address`, an address or a contract object.
         abi: The path of a file, relative to the project, or the ABI itself. The ABI may be JSON, an artefact of Foundry
             or Hardhat, Etherscan's response, or Solidity declarations in a string or a list.
-        chain_id: The ID of the contract's chain. Defaults to the source chain.
+        chain_id: The ID of the contract's chain. Defaults to that of a contract object, or else to the source chain.
 
     Returns:
         The contract object. Creating it sends no request.
@@ -52,7 +52,7 @@ def contract(
         address = look_up_address(find_caller_project(caller_file), name_or_address, chain_id)
     else:
         try:
-            address = to_address(name_or_address)
+            address, chain_id = to_address(name_or_address), chain_of(name_or_address, chain_id)
         except ValueError as error:
             raise DefinitionError(f"contract(): {error}.") from error
     try:

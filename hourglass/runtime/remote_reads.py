@@ -26,7 +26,7 @@ from hourglass.workflow.chain_reads import (
     pack_event,
     unpack_event,
 )
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, to_address
 from hourglass.workflow.log_filters import MAX_ALTERNATIVES, Emitters, TopicFilter, alternatives
 
 MAX_TOPICS = 4
@@ -245,8 +245,8 @@ def _pack_transaction(found: Transaction) -> Response:
             name: getattr(found, name) for name in ("hash", "data", "block", "block_hash", "succeeded")
         },
         "amounts": {name: str(getattr(found, name)) for name in ("value", "gas_used", "gas_price")},
-        "sender": bytes(found.sender),
-        "to": None if found.to is None else bytes(found.to),
+        "sender": bytes(to_address(found.sender)),
+        "to": None if found.to is None else bytes(to_address(found.to)),
         "events": list(map(pack_event, found.events)),
     }
 

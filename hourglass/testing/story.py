@@ -171,8 +171,8 @@ class LocalChain:
     ) -> Call:
         if not isinstance(to, Call):
             signature = parsed(function) if function != "" else None
-            return Call(to, signature.encode_calldata(arguments) if signature else b"", function=signature)
-        if function != "" or arguments:
+            to = Call(to, signature.encode_calldata(arguments) if signature else b"", function=signature)
+        elif function != "" or arguments:
             raise ValueError(f"A `Call` already has its function and arguments: remove {function!r}.")
         if to.chain_id is not None and to.chain_id != int(await self.rpc.request("eth_chainId"), 16):
             raise ValueError(f"The call is for chain {to.chain_id}, but a story runs on the source chain.")

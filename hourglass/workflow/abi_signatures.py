@@ -22,7 +22,7 @@ from hourglass.workflow.abi_values import (
     undecoded,
 )
 from hourglass.workflow.log_filters import TopicFilter, build_any_of_filter
-from hourglass.workflow.topics import decode_topic, encode_filter, encode_topic
+from hourglass.workflow.topics import decode_topic, encode_filter, encode_topic, with_both_readings
 
 SELECTOR_BYTES = 4
 MAX_INDEXED = 3
@@ -170,7 +170,8 @@ class EventSignature:
     def build_log_filter(self, filters: Sequence[Any]) -> TopicFilter:
         """Build a topic filter as `build_topic_filter` does, but each value may be a list of alternatives."""
         unfiltered = EventSignature(self.declaration) if self.filters else self
-        return build_any_of_filter(unfiltered.build_topic_filter, self._merge_filters(filters, {}))
+        values = map(with_both_readings, self.filterable, self._merge_filters(filters, {}))
+        return build_any_of_filter(unfiltered.build_topic_filter, list(values))
 
     def build_topic_filter(self, filters: Sequence[Any]) -> tuple[bytes | None, ...]:
         """Build a topic filter from values of the indexed parameters. None matches any value.
@@ -354,8 +355,9 @@ def describe_revert(data: bytes, errors: Iterable[FunctionSignature] = ()) -> st
 
 def format_value(value: object) -> str:
     """Format a decoded value for display, with the names of its fields."""
-    if isinstance(value, NamedValues):
-        items = zip(value._fields, map(format_value, value), strict=True)
+    if isinstance(value, tuple):
+        names = value._names if isinstance(value, NamedValues) else [""] * len(value)
+        items = zip(names, map(format_value, value), strict=True)
         return f"({', '.join(f'{name}={text}' if name else text for name, text in items)})"
     if isinstance(value, list):
         return f"[{', '.join(map(format_value, value))}]"

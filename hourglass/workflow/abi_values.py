@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
 from operator import itemgetter
-from typing import Any, ClassVar, SupportsIndex
+from typing import Any, ClassVar, SupportsIndex, cast
 
 from hourglass.workflow.abi import WORD, decode_leniently
 from hourglass.workflow.abi_declarations import Parameter
@@ -19,27 +19,28 @@ class NamedValues(tuple[Any, ...]):
     """
 
     __slots__ = ()
-    _fields: ClassVar[tuple[str, ...]] = ()
+    _names: ClassVar[tuple[str, ...]] = ()
+    """Not `_fields`, by which `dataclasses` and pandas would take this class for a namedtuple."""
 
     def __getitem__(self, key: SupportsIndex | slice | str) -> Any:
         if not isinstance(key, str):
             return super().__getitem__(key)
-        if not key or key not in self._fields:
+        if not key or key not in self._names:
             raise KeyError(self._describe_missing(key))
-        return super().__getitem__(self._fields.index(key))
+        return super().__getitem__(self._names.index(key))
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(self._describe_missing(name))
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return name_values, (self._fields, tuple(self))
+        return name_values, (self._names, tuple(self))
 
     def _asdict(self) -> dict[str, Any]:
         """Return the named items."""
-        return {name: value for name, value in zip(self._fields, self, strict=True) if name}
+        return {name: value for name, value in zip(self._names, self, strict=True) if name}
 
     def _describe_missing(self, name: str) -> str:
-        known = ", ".join(filter(None, self._fields)) or "no names, so add them to the declaration"
+        known = ", ".join(filter(None, self._names))
         return f"there is no field {name!r}: the values have {known}"
 
 
@@ -48,14 +49,17 @@ def _named_type(names: tuple[str, ...]) -> type[NamedValues]:
     getters = {
         name + "_" * keyword.iskeyword(name): property(itemgetter(index))
         for index, name in reversed(list(enumerate(names)))
-        if name and not name.startswith("__") and name not in vars(NamedValues)
+        if name and not name.startswith("__") and name not in (*vars(NamedValues), "_fields")
     }
-    return type(NamedValues.__name__, (NamedValues,), {"__slots__": (), "_fields": names, **getters})
+    return type(NamedValues.__name__, (NamedValues,), {"__slots__": (), "_names": names, **getters})
 
 
 def name_values(names: tuple[str, ...], values: Sequence[Any]) -> NamedValues:
-    """Return the values as a tuple with these field names. An empty name leaves its value unnamed."""
-    return _named_type(names)(values)
+    """Return the values as a tuple with these field names. An empty name leaves its value unnamed.
+
+    Without any name the tuple is a plain one, as in earlier releases, because some serializers reject subclasses.
+    """
+    return _named_type(names)(values) if any(names) else cast("NamedValues", tuple(values))
 
 
 class UndecodedWord(bytes):

@@ -4,6 +4,9 @@
 
 Python derives the hashes of `str` and `bytes` from their content, so no address can share a hash with both. Each type
 here keeps the hash of its base class, on which earlier programs rely. `str(address)` is a key that all forms agree on.
+
+Give authors every new address as `AddressText`. `AuthorAddress` is for the values that earlier releases gave as bytes,
+which programs look up among topics' last 20 bytes, payloads and results of type `bytes`.
 """
 
 import operator
@@ -18,10 +21,10 @@ ADDRESS_TEXT = re.compile(r"0[xX][0-9a-fA-F]{40}")
 
 def address_bytes(value: object) -> bytes | None:
     """Return the 20 bytes of an address in any form and letter case, or None if the value is no address."""
-    if isinstance(value, str):
-        return bytes.fromhex(value[2:]) if ADDRESS_TEXT.fullmatch(value) else None
     if isinstance(value, HasAddress):
         value = value.address
+    if isinstance(value, str):
+        return bytes.fromhex(value[2:]) if ADDRESS_TEXT.fullmatch(value) else None
     return bytes(value) if isinstance(value, bytes | bytearray) and len(value) == ADDRESS_BYTES else None
 
 
@@ -88,3 +91,8 @@ def make_comparable(value: Any) -> Any:
 def author_address(value: object) -> Address:
     """Convert an address in any form to the type that authors get. Raises ValueError if it is no address."""
     return value if type(value) is AuthorAddress else AuthorAddress(to_address(value))
+
+
+def address_text(value: object) -> str:
+    """Convert an address in any form to the string that calls return. Raises ValueError if it is no address."""
+    return AddressText(to_address(value))

@@ -11,7 +11,7 @@ from hourglass.workflow.abi_signatures import (
     describe_revert,
 )
 from hourglass.workflow.abi_values import bind_arguments, undecoded
-from hourglass.workflow.addresses import ComparesAsAddress, author_address
+from hourglass.workflow.addresses import ComparesAsAddress, address_text, author_address
 from hourglass.workflow.contract_abi import ContractAbi
 from hourglass.workflow.identifiers import Address, HasAddress
 from hourglass.workflow.topics import parse_bytes
@@ -49,7 +49,7 @@ class Call:
     ) -> None:
         """Create a call. A contract object supplies its chain and errors. Raises ValueError for an invalid value."""
         if isinstance(to, Contract):
-            chain_id, errors = to._chain_id if chain_id is None else chain_id, errors or to._abi.errors
+            chain_id, errors = chain_of(to, chain_id), errors or to._abi.errors
         assign = object.__setattr__
         assign(self, "to", author_address(to))
         assign(self, "data", bytes(parse_bytes(data, "calldata")))
@@ -95,15 +95,15 @@ class Contract(ComparesAsAddress, HasAddress):
     `target["name(uint256)"]` selects an overload.
 
     Attributes:
-        address: The contract's address.
+        address: The contract's address, as the checksummed string that calls and events return.
     """
 
     # `address` is a keyword in Solidity, so the only public attribute hides no function.
     __slots__ = ("_abi", "_chain_id", "_members", "address")
     __iter__ = None
 
-    def __init__(self, address: Address, abi: ContractAbi, chain_id: int | None = None) -> None:
-        self.address, self._abi, self._chain_id = author_address(address), abi, chain_id
+    def __init__(self, address: Address | str, abi: ContractAbi, chain_id: int | None = None) -> None:
+        self.address, self._abi, self._chain_id = address_text(address), abi, chain_id
         self._members: dict[str, ContractFunction | EventSignature] = {}
 
     def __getitem__(self, key: str) -> Any:
@@ -130,13 +130,24 @@ class Contract(ComparesAsAddress, HasAddress):
 
     def __hash__(self) -> int:
         # The hash of the addresses that calls and events return, so that those find a contract object in a dict.
-        return hash(str(self.address))
+        return hash(self.address)
 
     def __str__(self) -> str:
         return str(self.address)
 
     def __repr__(self) -> str:
         return f"Contract({self.address})"
+
+
+def chain_of(account: object, chain_id: int | None = None) -> int | None:
+    """Return the chain of a contract object, or else `chain_id`. Raises ValueError if both are set and differ."""
+    own = account._chain_id if isinstance(account, Contract) else None
+    if own is not None and chain_id not in (None, own):
+        raise ValueError(
+            f"the contract {account} is on chain {own}, not on chain {chain_id}: remove `chain_id`, or pass its "
+            "`.address` for the same address on that chain"
+        )
+    return chain_id if own is None else own
 
 
 @dataclass(frozen=True, eq=False, repr=False)

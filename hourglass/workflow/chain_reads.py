@@ -13,7 +13,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.abi_values import NamedValues
-from hourglass.workflow.addresses import make_comparable
+from hourglass.workflow.addresses import address_text, make_comparable
 from hourglass.workflow.block_header import BlockHeader
 from hourglass.workflow.calls import Call, Contract
 from hourglass.workflow.durations import whole_seconds
@@ -104,8 +104,8 @@ class Transaction:
 
     Attributes:
         hash: The transaction's 32-byte hash.
-        sender: The account that signed the transaction.
-        to: The recipient, or None if the transaction created a contract.
+        sender: The account that signed the transaction, as the checksummed string that calls and events return.
+        to: The recipient in the same form, or None if the transaction created a contract.
         value: The ether that was sent, in wei.
         data: The calldata.
         block: The number of the block that contains the transaction.
@@ -117,8 +117,8 @@ class Transaction:
     """
 
     hash: bytes
-    sender: Address = ZERO_ADDRESS
-    to: Address | None = None
+    sender: Address | str = ZERO_ADDRESS
+    to: Address | str | None = None
     value: int = 0
     data: bytes = b""
     block: BlockNumber = FIRST_BLOCK
@@ -129,8 +129,8 @@ class Transaction:
     events: tuple[SeenEvent, ...] = ()
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "sender", make_comparable(self.sender))
-        object.__setattr__(self, "to", make_comparable(self.to))
+        object.__setattr__(self, "sender", address_text(self.sender))
+        object.__setattr__(self, "to", None if self.to is None else address_text(self.to))
 
 
 T = TypeVar("T")

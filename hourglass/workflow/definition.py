@@ -74,7 +74,7 @@ class Consumer:
     """A consumer contract that is called with a phase's result. Pass it as the `deliver_to` option of a phase.
 
     Attributes:
-        account: The contract's address, as an `Address` or a hex string.
+        account: The contract's address, as an `Address`, a hex string or a contract object, which sets the chain.
 
     Example:
         ```python

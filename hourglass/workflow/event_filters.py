@@ -4,10 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from hourglass.workflow.abi import WORD
 from hourglass.workflow.abi_declarations import Parameter
 from hourglass.workflow.abi_signatures import EventLike, EventSignature, parse_event_signature
 from hourglass.workflow.log_filters import is_choice
-from hourglass.workflow.topics import can_be_logged, encode_topic, raw_topic
+from hourglass.workflow.topics import can_be_logged, encode_topic, is_hashed, parse_bytes, raw_topic
 from hourglass.workflow.trigger_conditions import TriggerError
 
 
@@ -48,11 +49,22 @@ def _build_untyped_filter(event: EventSignature, filters: Sequence[Any]) -> Even
     for index, value in enumerate(filters):
         parameter = parameters[index] if index < len(parameters) and event.has_known_indexing else None
         topics.append(topic := None if value is None else _encode(parameter, value))
-        if topic is not None and parameter is not None and not can_be_logged(parameter, topic):
+        if topic is not None and parameter is not None and not _fits(parameter, value, topic):
             doubt = f"the indexed `{parameter}` of {event.signature} is never {value!r}"
     if len(filters) > len(parameters):
         doubt = f"{event.signature} has {len(parameters)} indexed arguments, but {len(filters)} filters"
     return EventFilter(event, (event.topic, *topics), doubt)
+
+
+def _fits(parameter: Parameter, value: Any, topic: bytes) -> bool:
+    """Return False if no log has the topic, or if a number stands for an address or an address for a number."""
+    if not can_be_logged(parameter, topic):
+        return False
+    if is_hashed(parameter):
+        return True
+    if isinstance(value, int):
+        return parameter.type != "address"
+    return "int" not in parameter.type or len(parse_bytes(value, "a topic filter")) == WORD
 
 
 def _encode(parameter: Parameter | None, value: Any) -> bytes:

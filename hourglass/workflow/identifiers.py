@@ -104,10 +104,10 @@ class HasAddress:
     """An object that is accepted wherever an address is."""
 
     __slots__ = ()
-    address: Address
+    address: str
 
     def __bytes__(self) -> bytes:
-        return bytes(self.address)
+        return bytes.fromhex(self.address[2:])
 
 
 @lru_cache(ADDRESS_CACHE_SIZE)
@@ -152,7 +152,7 @@ def to_address(value: object) -> Address:
         # A subclass that ignores letter case must not share a cache entry with a wrong checksum.
         return _parse_address_text(str.__str__(value))
     if isinstance(value, HasAddress):
-        return Address(value.address)
+        return Address(bytes(value))
     raise ValueError(f"{value!r} is not an address")
 
 

@@ -12,6 +12,7 @@ from typing import Any
 
 from hourglass.common.amounts import parse_with_unit
 from hourglass.errors import DefinitionError
+from hourglass.workflow.calls import chain_of
 from hourglass.workflow.definition import MAX_CONFIRMATIONS, MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.durations import parse_duration
 from hourglass.workflow.identifiers import Address, BasisPoints, to_address
@@ -90,9 +91,19 @@ def parse_avs_address(avs: object, where: str) -> Address | None:
 
 
 def parse_address(value: object, where: str, label: str) -> Address:
-    """Parse an address. Raises DefinitionError if it is malformed or fails its checksum."""
+    """Parse an address on the source chain. Raises DefinitionError if it is invalid or belongs to another chain."""
+    address, chain_id = _parse_account(value, None, where, label)
+    if chain_id is not None:
+        raise DefinitionError(
+            f"{where}: {label} must be on the source chain, but {address} has `chain_id={chain_id}`: remove that "
+            "argument."
+        )
+    return address
+
+
+def _parse_account(value: object, chain_id: int | None, where: str, label: str) -> tuple[Address, int | None]:
     try:
-        return to_address(value)
+        return to_address(value), chain_of(value, chain_id)
     except ValueError as error:
         raise DefinitionError(f"{where}: {label}: {error}.") from error
 
@@ -149,22 +160,24 @@ def parse_consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tu
 
 def _parse_consumer(given: object, where: str) -> Consumer:
     if not isinstance(given, Consumer):
-        return Consumer(parse_address(given, where, "`deliver_to`"))
+        account, chain_id = _parse_account(given, None, where, "`deliver_to`")
+        return Consumer(account, chain_id=chain_id)
     if given.chain_id is not None and require_int(given.chain_id, where, "consumer's chain id") < 1:
         raise DefinitionError(f"{where}: a chain ID must be at least 1, not {given.chain_id}.")
+    # `Consumer.account` may have been given as a string or as a contract object.
+    account, chain_id = _parse_account(given.account, given.chain_id, where, "`deliver_to`")
     if not 1 <= require_int(given.gas_limit, where, "consumer's gas limit") <= MAX_CONSUMER_GAS:
         raise DefinitionError(
             f"{where}: `gas_limit` must be from 1 to {MAX_CONSUMER_GAS:,}, not {given.gas_limit:,}."
         )
     if given.confirmations is not None:
-        if given.chain_id is None:
+        if chain_id is None:
             raise DefinitionError(
                 f"{where}: `confirmations` can only be set for a consumer on another chain."
             )
         if not 0 <= require_int(given.confirmations, where, "consumer's confirmations") <= MAX_CONFIRMATIONS:
             raise DefinitionError(f"{where}: `confirmations` must be from 0 to {MAX_CONFIRMATIONS:,}.")
-    # `Consumer.account` may have been given as a string.
-    return replace(given, account=parse_address(given.account, where, "`deliver_to`"))
+    return replace(given, account=account, chain_id=chain_id)
 
 
 def require_phase_list(phases: object, where: str, label: str) -> tuple[Any, ...]:

@@ -9,6 +9,7 @@ from hourglass.workflow.abi import WORD, encode
 from hourglass.workflow.abi_declarations import Parameter
 from hourglass.workflow.abi_values import decode_values
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ChecksumError, HasAddress
+from hourglass.workflow.log_filters import is_choice
 
 HEX_TEXT = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
 ZERO_WORD = bytes(WORD)
@@ -40,22 +41,30 @@ def is_hashed(parameter: Parameter) -> bool:
 
 
 def encode_filter(parameter: Parameter, value: Any) -> bytes:
-    """Return the topic for a value of the parameter's type, or for a raw topic that such a value can have.
+    """Return the topic for a value of the parameter's type, or for the 32 bytes of a topic that such a value can have.
 
     Raises ValueError if no log can match.
     """
-    if parameter.type == "string" and isinstance(value, bytes) and len(value) == WORD and not _is_text(value):
-        return bytes(value)  # The string's hash, as `args()` returns it.
-    try:
-        return encode_topic(parameter, value)
-    except ValueError as mismatch:
-        try:
-            topic = raw_topic(value)
-            if not can_be_logged(parameter, topic):
-                raise mismatch
-        except ValueError:
-            raise mismatch from None
-        return topic
+    return _given_topic(parameter, value) or encode_topic(parameter, value)
+
+
+def with_both_readings(parameter: Parameter, wanted: Any) -> Any:
+    """Expand a read's filter in which 32 bytes may be either a `string` or `bytes` value or its hash."""
+    values = list(wanted) if is_choice(wanted) else [wanted]
+    if parameter.type not in ("string", "bytes"):
+        return wanted
+    hashes = [f"0x{encode_topic(parameter, each).hex()}" for each in values if _given_topic(parameter, each)]
+    return [*values, *hashes] if hashes else wanted
+
+
+def _given_topic(parameter: Parameter, value: Any) -> bytes | None:
+    """Return a value that is written as a whole topic, or None for any other."""
+    if isinstance(value, str) and HEX_TEXT.fullmatch(value):
+        value = bytes.fromhex(value[2:])
+    elif parameter.type == "string" and isinstance(value, bytes) and _is_text(value):
+        return None
+    is_topic = isinstance(value, bytes) and len(value) == WORD and can_be_logged(parameter, value)
+    return bytes(value) if is_topic else None
 
 
 def _is_text(data: bytes) -> bool:

@@ -10,7 +10,7 @@ from hourglass.workflow.calls import Call, ContractFunction
 from hourglass.workflow.code_review.contract_uses import constant_of
 from hourglass.workflow.code_review.names import NameResolver, ResolvedName
 from hourglass.workflow.code_review.review import ReadSource, SourceCache, is_user_code
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, to_address
 
 
 class ReturnedCall(NamedTuple):
@@ -44,7 +44,9 @@ def find_returned_calls(handler: object, read: ReadSource) -> Iterator[ReturnedC
             elif not isinstance(value, ast.Call):
                 continue
             elif isinstance(member := constant_of(value.func, names), ContractFunction):
-                yield ReturnedCall(line, member.contract.address, member.contract._chain_id, member.functions)
+                yield ReturnedCall(
+                    line, to_address(member.contract), member.contract._chain_id, member.functions
+                )
             elif (callee := names.resolve(value.func).python_function()) is not None:
                 pending.append(callee)
 

@@ -124,3 +124,19 @@ def test_the_nodes_address_type_compares_at_the_speed_of_bytes() -> None:
     assert identifiers.Address.__hash__ is bytes.__hash__
     assert {type(identifiers.to_address(form)) for form in given_forms(LOW)} == {identifiers.Address}
     assert isinstance(identifiers.Address(LOW), hourglass.Address)
+
+
+def test_contracts_their_addresses_and_decoded_addresses_find_each_other_as_keys() -> None:
+    target, sent = contract(LOW, "f()"), Transaction(hash=bytes(32), sender=Address(LOW), to=Address(LOW))
+    forms = [target, target.address, returned("address", LOW), sent.sender, sent.to, str(Address(LOW))]
+    for key, stored in product(forms, forms):
+        assert {stored: 1}[key] == 1
+
+
+def test_an_earlier_program_still_finds_its_addresses_among_plain_bytes() -> None:
+    event = logged(Address(LOW), "Paid(address indexed)", LOW)
+    with unrecorded_lookups():
+        weth = contract_address("Weth")
+    assert event.topics[1][12:] in {event.emitter, weth}
+    assert context_for(later, results={token: ""}, operator=LOW).operator in {LOW, HIGH}
+    assert bytes(weth) in {event.emitter, weth}

@@ -1,21 +1,24 @@
 """Contract objects: their ABI's forms, calls, decoded values, errors and mocks."""
 
+import copy
 import json
 import pickle
 import runpy
-from dataclasses import dataclass
+from dataclasses import asdict, astuple, dataclass
 from pathlib import Path
 from typing import Any
 
+import msgpack
 import pytest
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
 
-from hourglass import Call, Context, Contract, Workflow, contract
+from hourglass import Call, Consumer, Context, Contract, Workflow, contract
 from hourglass.errors import DefinitionError
 from hourglass.project import contract_addresses
 from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.value_codecs import value_type_of
 
 VAULT, USER = "0x" + "70" * 20, "0x" + "a1" * 20
 LENDER = """
@@ -243,3 +246,99 @@ async def test_a_contract_object_is_mocked_by_plain_names() -> None:
         context_for(check, chain={lender: {"checkUpkep": (True, b"")}})
     with pytest.raises(ValueError, match=r"the mock of checkUpkeep\(bytes\)"):
         context_for(check, chain={lender: {"checkUpkeep": True}})
+
+
+@dataclass(frozen=True)
+class Reserves:
+    amounts: tuple[int, ...]
+
+
+@pytest.mark.parametrize("outputs", ["uint112,uint112", "uint112 first,uint112 _fields"])
+def test_several_results_are_copied_and_serialized_as_the_plain_tuple_of_earlier_releases(
+    outputs: str,
+) -> None:
+    result = parse_function_signature(f"f()({outputs})").decode_return_data(encode(["uint256"] * 2, [1, 2]))
+    assert (asdict(Reserves(result)), astuple(Reserves(result))) == ({"amounts": (1, 2)}, ((1, 2),))
+    assert copy.copy(result) == copy.deepcopy(result) == pickle.loads(pickle.dumps(result)) == (1, 2)
+    assert (json.dumps(result), msgpack.packb(result)) == (json.dumps((1, 2)), msgpack.packb((1, 2)))
+    codec = value_type_of(Reserves, "a handler")
+    assert codec.encode(Reserves(result)) == codec.encode(Reserves((1, 2)))
+    assert (type(result) is tuple) == ("first" not in outputs)
+
+
+def test_returned_addresses_and_words_are_results_as_plain_strings_and_bytes_are() -> None:
+    owners = parse_function_signature("f()(address[])").decode_return_data(encode(["address[]"], [[VAULT]]))
+    word = parse_function_signature("f()").decode_return_data(bytes(32))
+    for kind, value, plain in ((list[str], owners, [VAULT]), (list[bytes], [word], [bytes(32)])):
+        assert value_type_of(kind, "a handler").encode(value) == value_type_of(kind, "a handler").encode(
+            plain
+        )
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "cause"),
+    [
+        ("function f() returns (uint24);", "function f() returns (int8);", "return types"),
+        ("function f() returns (uint a, uint b);", "function f() returns (uint b, uint a);", "positions"),
+        (
+            "function f() returns ((uint a, uint b)[]);",
+            "function f() returns ((uint b, uint c)[]);",
+            "positions",
+        ),
+        ("function f(uint a, uint b);", "function f(uint b, uint a);", "positions"),
+        ("event f(uint indexed a, uint b);", "event f(uint a, uint indexed b);", "indexed"),
+    ],
+)
+def test_contradicting_declarations_fail_only_when_used(first: str, second: str, cause: str) -> None:
+    target = contract(
+        VAULT, f"interface A {{ {first} function g(); }} interface B {{ {second} function g(); }}"
+    )
+    assert target.g().data == keccak(b"g()")[:4]
+    with pytest.raises(AttributeError, match=f"several times, with .*{cause}"):
+        target.f()
+
+
+def test_an_override_that_only_renames_is_no_conflict() -> None:
+    target = contract(
+        VAULT, ["function f(uint) returns (uint a, uint);", "function f(uint n) returns (uint c, uint d);"]
+    )
+    assert target.f(n=1).decode_result(encode(["uint256"] * 2, [1, 2])).d == 2
+
+
+remote = contract(VAULT, LENDER, chain_id=8453)
+REMOTE: Any = remote
+
+
+@pytest.mark.parametrize("sink", [remote, Consumer(REMOTE, confirmations=2), Consumer(REMOTE, chain_id=8453)])
+def test_a_result_or_an_action_goes_to_the_chain_of_the_contract_object(sink: Any) -> None:
+    workflow = Workflow("w", operator_set=1, threshold="66.67%", chains=[8453])
+
+    @workflow.immediate(timeout=60, deliver_to=sink)
+    async def report(ctx: Context) -> int:
+        return 1
+
+    @workflow.watch(every="1m", deliver_to=sink)
+    async def keep(ctx: Context) -> Call | None:
+        return None
+
+    for settings in (report.settings, keep.settings):
+        assert settings.consumer is None
+        assert [(str(each.account), each.chain_id) for each in settings.remote_consumers] == [(VAULT, 8453)]
+
+
+def test_a_contract_object_keeps_its_chain_and_another_chain_is_rejected() -> None:
+    assert contract(remote, "g()").g().chain_id == Call(remote, b"").chain_id == 8453
+    assert contract(remote.address, "g()", chain_id=10).g().chain_id == 10
+
+    async def report(ctx: Context) -> int:
+        return 1
+
+    workflow = Workflow("w", operator_set=1, threshold="66.67%")
+    with pytest.raises(ValueError, match="on chain 8453, not on chain 10"):
+        Call(remote, b"", chain_id=10)
+    with pytest.raises(DefinitionError, match="on chain 8453, not on chain 10"):
+        contract(remote, "g()", chain_id=10)
+    with pytest.raises(DefinitionError, match="on chain 8453, not on chain 10"):
+        workflow.immediate(timeout=60, deliver_to=Consumer(REMOTE, chain_id=10))(report)
+    with pytest.raises(DefinitionError, match="must be on the source chain"):
+        workflow.immediate(timeout=60, avs=REMOTE)(report)

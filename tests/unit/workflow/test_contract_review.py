@@ -12,6 +12,7 @@ from hourglass.testing.handlers import context_for
 from hourglass.workflow.abi_signatures import parse_event_signature
 from hourglass.workflow.code_review.review import review_code
 from hourglass.workflow.definition_warnings import find_definition_warnings
+from hourglass.workflow.log_filters import matches_topics
 from hourglass.workflow.topics import from_stored_filter
 
 VAULT, USER, ZERO = "0x" + "70" * 20, "0x" + "a1" * 20, "0x" + "00" * 20
@@ -25,7 +26,8 @@ ABI = [
 vault = contract(VAULT, ABI)
 FILE = "/author/workflow.py"
 HEAD = f"""
-from hourglass import Address, Context, Workflow, chain_event, contract
+from hourglass import Address, Context, Workflow, chain_event, contract, contract_address
+import asyncio
 V, USER = {VAULT!r}, {USER!r}
 vault, WETH = contract(V, {ABI!r}), Address.parse(USER)
 AS_BYTES, LOWER, TEXT, OBJECTS = {{WETH: 18}}, {{USER}}, {{str(WETH)}}, {{vault: 1}}
@@ -67,6 +69,23 @@ def rules(body: str) -> list[str]:
         ("_, to, _ = ctx.event.args(vault.Paid)\nreturn to in LOWER", "address_key"),
         ("return ctx.event.args(vault.Paid).to in {WETH}", "address_key"),
         ("return OBJECTS.get(ctx.event.emitter)", "address_key"),
+        ("return vault.address in AS_BYTES", "address_key"),
+        ("return ctx.event.args(vault.Paid).to in {contract_address('W')}", "address_key"),
+        ("return ctx.event.args(vault.Paid).to.lower() in TEXT", "address_key"),
+        (
+            (
+                "to, _ = await asyncio.gather(ctx.chain.call(V, 'a()(address)'), other := ctx.chain.code(V))\n"
+                "return to in AS_BYTES"
+            ),
+            "address_key",
+        ),
+        ("return ctx.payload.decode() in TEXT", "address_key"),
+        ("def decimals(table):\n    return table[ctx.event.emitter]", "address_key"),
+        ("pools = {vault: ctx.event.emitter}\nreturn pools[vault] in OBJECTS", "address_key"),
+        ("return ctx.event.emitter in set(await ctx.chain.call(V, 'all()(address[])'))", "address_key"),
+        ("seen: set = set()\nseen.add(ctx.event.emitter)\nreturn vault in seen", "address_key"),
+        ("return len({ctx.event.args(vault.Paid).to} & AS_BYTES.keys())", "address_key"),
+        ("return (await ctx.chain.transaction(ctx.payload)).sender in AS_BYTES", "address_key"),
     ],
 )
 def test_a_wrong_literal_use_is_reported_once(body: str, rule: str) -> None:
@@ -85,6 +104,18 @@ def test_a_wrong_literal_use_is_reported_once(body: str, rule: str) -> None:
         "await ctx.chain.events(vault, vault.Paid(to=bytes(20), memo='rent'), since=1)",
         "to = ctx.event.args(vault.Paid).to\nreturn to in TEXT, OBJECTS[to], to in [WETH], to.lower() in LOWER",
         "return ctx.event.emitter in AS_BYTES",
+        "return vault.address in OBJECTS, ctx.event.args(vault.Paid).to in {vault.address}",
+        "return ctx.event.emitter in {contract_address('W')}, str(ctx.event.emitter) in OBJECTS",
+        "return str(Address.parse(ctx.payload.decode())) in TEXT, ctx.payload.decode().lower() in LOWER",
+        "return [AS_BYTES[token] for token in AS_BYTES], [AS_BYTES[key] for key, _ in AS_BYTES.items()]",
+        (
+            "sums = {}\nfor log in await ctx.chain.events(V, vault.Paid, since=1):\n"
+            "    sums[log.args().to] = sums.get(log.args().to, 0) + 1\nreturn sums[vault.address]"
+        ),
+        "return {'a': 1}[ctx.payload.decode()]",
+        "def debt(user):\n    text = str(user)\n    return TEXT & {text}",
+        "x = bytes(y)\ny = bytes(x)\nif x: pass",
+        "x = str(x)\nreturn x in TEXT",
     ],
 )
 def test_a_right_use_is_not_reported(body: str) -> None:
@@ -179,3 +210,64 @@ def test_an_unmatchable_filter_of_an_earlier_workflow_still_loads_but_warns() ->
     assert [each.phase for each in found if each.rule == "filter"] == [None, 0]
     with pytest.raises(DefinitionError, match="too many filters"):
         workflow.on_event(VAULT, f"event {paid}", None, USER)
+
+
+@pytest.mark.parametrize(
+    ("parameter", "value"),
+    [("address", 1000), ("uint256", USER), ("int24", bytes(20)), ("uint8", vault)],
+)
+def test_a_filter_of_another_type_is_rejected_and_in_an_earlier_trigger_warns(
+    parameter: str, value: Any
+) -> None:
+    event = f"Paid(uint256,{parameter} indexed)"
+    with pytest.raises(ValueError, match="Paid"):
+        parse_event_signature(event).build_log_filter([value])
+    with pytest.raises(DefinitionError, match="Paid"):
+        Workflow("w").on_event(VAULT, f"event {event}", value)
+    assert Workflow("w").on_event(VAULT, event, value).doubt
+
+
+@pytest.mark.parametrize(
+    ("parameter", "value"), [("address", USER), ("uint256", 7), ("int24", -7), ("bool", True)]
+)
+def test_a_filter_may_be_the_32_bytes_of_its_topic(parameter: str, value: Any) -> None:
+    written = f"Paid({parameter} indexed)"
+    topics, _ = parse_event_signature(written).encode_log([value])
+    for given in (value, topics[1], "0x" + topics[1].hex()):
+        assert parse_event_signature(written).build_log_filter([given]) == topics
+        assert not Workflow("w").on_event(VAULT, written, given).doubt
+
+
+@pytest.mark.parametrize(
+    ("parameter", "value"),
+    [("string", "ETH"), ("string", "0x" + "ab" * 32), ("bytes", b"ETH"), ("bytes", b"\xab" * 32)],
+)
+def test_a_hashed_argument_is_found_by_its_hash_and_in_reads_by_any_value(parameter: str, value: Any) -> None:
+    event = contract(VAULT, f"event Named({parameter} indexed name)").Named
+    topics, _ = event.encode_log([value])
+    for digest in (topics[1], "0x" + topics[1].hex()):
+        assert Workflow("w").on_event(VAULT, event(name=digest)).topics == topics
+        assert matches_topics(topics, event.build_log_filter([digest]))
+    assert matches_topics(topics, event.build_log_filter([value]))
+    assert matches_topics(topics, event.build_log_filter([["other", value]]))
+    assert not matches_topics(topics, event.build_log_filter([b"\xcd" * 32]))
+
+
+@pytest.mark.parametrize(
+    ("expression", "rule"),
+    [
+        ("time.time()", "clock"),
+        ("random.random()", "chance"),
+        ("ctx.operator", "operator"),
+        ("await ctx.http.get('https://example.com')", "network"),
+        ("list({'a', 'b'})", "set_order"),
+    ],
+)
+def test_the_handler_of_a_watch_must_be_deterministic(expression: str, rule: str) -> None:
+    keeper = (
+        "\nimport random, time\nfrom hourglass import Call\n@wf.watch(every='1m', deliver_to=V, operator_set=1, "
+        f"threshold='67%')\nasync def keep(ctx: Context) -> Call | None:\n    return vault.act(bytes({expression}))"
+    )
+    source, module = HEAD + "return 1" + keeper, ModuleType("workflow_of_author")
+    exec(compile(source, FILE, "exec"), vars(module))
+    assert [finding.rule.name for finding in review_code(module.wf, {FILE: source}.get)] == [rule]
