@@ -88,7 +88,7 @@ async def open_upstream(url: str, block: int | None, warn: Callable[[str], None]
             )
         block = head if block is None else block
         await _read(rpc, "eth_getCode", str(FACTORY), hex(block))
-        async with serve_reads(_PruningMonitor(rpc, block, warn)) as relay_url:
+        async with serve_reads(_PruningMonitor(rpc, block, warn), block) as relay_url:
             yield Upstream(chain_id, block, rpc, relay_url)
 
 

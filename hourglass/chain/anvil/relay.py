@@ -1,17 +1,24 @@
 """Serves a real chain's state to an anvil fork, so that anvil can send nothing to it and never sees its URL."""
 
+import asyncio
 import secrets
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
-from hourglass.chain.endpoints.provider_errors import BLOCK_MISSING
+from hourglass.chain.anvil.system_slots import EMPTY_SLOT, OverwrittenHashes, is_system_slot
+from hourglass.chain.endpoints.provider_errors import BLOCK_MISSING, is_missing_block_error
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
+from hourglass.reasons import RETRYABLE_RPC_REASONS
 
 READ_METHODS = ("eth_get", "eth_chainId", "eth_blockNumber", "eth_gasPrice", "eth_feeHistory", "eth_call")
 """Prefixes of the methods that the relay forwards."""
-METHOD_NOT_FOUND, SERVER_ERROR = -32601, -32000
+METHOD_NOT_FOUND, INTERNAL_ERROR, SERVER_ERROR = -32601, -32603, -32000
+RETRY_S = 15.0
+"""How long a read is retried. With one more attempt of 30 s, that is anvil's own timeout."""
+INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 2.0
 STATE_MISSING = (*BLOCK_MISSING, "historical state", "is pruned")
 """Parts of the errors with which endpoints reject a read of a block whose state they have discarded."""
 
@@ -33,17 +40,50 @@ def fork_arguments(relay_url: str, block: int) -> tuple[str, ...]:
     )
 
 
+async def read_for_fork(
+    real: RpcConnection, hashes: OverwrittenHashes, method: str, parameters: Sequence[Any]
+) -> Any:
+    """Answer a read of anvil, and retry transient errors. Raises ChainError or RpcRefusedError."""
+    if hashes.record(method, parameters):
+        return EMPTY_SLOT
+    deadline, backoff_s = loop_time() + RETRY_S, INITIAL_BACKOFF_S
+    while True:
+        try:
+            return await real.request(method, *parameters)
+        except (ChainError, RpcRefusedError) as error:
+            if not _is_transient(error) or loop_time() + backoff_s > deadline:
+                if is_system_slot(method, parameters):
+                    return EMPTY_SLOT  # both contracts then report an unknown block
+                raise
+        await asyncio.sleep(backoff_s)
+        backoff_s = min(2 * backoff_s, MAX_BACKOFF_S)
+
+
+def _is_transient(error: ChainError | RpcRefusedError) -> bool:
+    if isinstance(error, ChainError):
+        return error.reason in RETRYABLE_RPC_REASONS
+    # One of the nodes behind a load balancer may not have the forked block yet.
+    is_lagging = is_missing_block_error(str(error))
+    return not error.is_revert and (
+        is_lagging or (error.code == INTERNAL_ERROR and not is_state_missing(error))
+    )
+
+
 @asynccontextmanager
-async def serve_reads(real: RpcConnection) -> AsyncIterator[str]:
-    """Serve the reads of `real` on the loopback interface, and yield the URL."""
+async def serve_reads(real: RpcConnection, block: int) -> AsyncIterator[str]:
+    """Serve the reads of `real` to forks of a block on the loopback interface, and yield the URL."""
     from aiohttp import web
+
+    hashes = OverwrittenHashes(block)
 
     async def answer(request: web.Request) -> web.Response:
         body = await request.json()
         reply: dict[str, Any] = {"error": {"code": METHOD_NOT_FOUND, "message": "method not found"}}
         try:
             if body["method"].startswith(READ_METHODS):
-                reply = {"result": await real.request(body["method"], *(body.get("params") or ()))}
+                reply = {
+                    "result": await read_for_fork(real, hashes, body["method"], body.get("params") or ())
+                }
         except RpcRefusedError as error:
             reply = {"error": {"code": error.code or SERVER_ERROR, "message": str(error)}}
         except ChainError as error:

@@ -65,7 +65,7 @@ class Fork:
         block = int(await real.request("eth_blockNumber"), 16)
         header = await _control(real, "eth_getBlockByNumber", hex(block), False)
         gas_cap = min(usable.gas_cap, int(header["gasLimit"], 16)) if header else usable.gas_cap
-        async with serve_reads(real) as url, AsyncExitStack() as stack:
+        async with serve_reads(real, block) as url, AsyncExitStack() as stack:
             options = "--auto-impersonate", "--disable-block-gas-limit", "--no-mining"
             # Without --accounts, anvil would give ether to its well-known accounts.
             arguments = *fork_arguments(url, block), *options, "--accounts", "0"
