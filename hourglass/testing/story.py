@@ -12,7 +12,7 @@ The script may also define `prepare`, which is called before the service starts.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import ceil
 from typing import Any
@@ -23,6 +23,7 @@ from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.development_chain import PUBLISH_S
+from hourglass.workflow.abi import AbiType, parse_type
 from hourglass.workflow.abi_signatures import FunctionLike
 from hourglass.workflow.abi_signatures import parse_function_signature as parsed
 from hourglass.workflow.calls import Call, Contract
@@ -144,6 +145,9 @@ class LocalChain:
     async def until(self, to: Contract | Address | Call, function: FunctionLike = "", *arguments: Any) -> Any:
         """Poll a contract function until it returns a truthy value, such as True or a non-zero number.
 
+        A zero address or hash is false. If the first of several values is a `bool`, as in `checkUpkeep`, it decides.
+        Otherwise one of the values must be truthy.
+
         Args:
             to: The contract's address, or a `Call`, which includes the function and its arguments.
             function: The signature with return types, such as `"paused()(bool)"`.
@@ -160,8 +164,10 @@ class LocalChain:
             raise ValueError(
                 "A `Call` of raw calldata returns bytes, which are always true: use its declaration."
             )
+        declared = (await self._to_call(to, function, arguments)).function
+        kinds = [parse_type(name) for name in (declared and declared.output_types) or ()]
         async with asyncio.timeout(WAIT_TIMEOUT_S):
-            while not (returned := await self.call(to, function, *arguments)):
+            while not _is_truthy_result(kinds, returned := await self.call(to, function, *arguments)):
                 await asyncio.sleep(POLL_S)
         await asyncio.sleep(PUBLISH_S)
         return returned
@@ -191,6 +197,24 @@ class LocalChain:
             raise ContractError(
                 _describe_revert(call, error.data) if error.is_revert else str(error)
             ) from error
+
+
+def _is_truthy_result(kinds: Sequence[AbiType], returned: Any) -> bool:
+    if not kinds:
+        return bool(returned)
+    return _has_truthy_member(kinds, [returned] if len(kinds) == 1 else returned)
+
+
+def _has_truthy_member(kinds: Sequence[AbiType], values: Sequence[Any]) -> bool:
+    return bool(values[0]) if kinds[0].name == "bool" else any(map(_is_truthy, kinds, values))
+
+
+def _is_truthy(kind: AbiType, value: Any) -> bool:
+    if kind.parts:
+        return _has_truthy_member(kind.parts, value)
+    if kind.item and not kind.name.endswith("[]"):
+        return any(_is_truthy(kind.item, item) for item in value)
+    return bool(value) if kind.is_dynamic else any(kind.encode(value))
 
 
 def _describe_revert(call: Call, data: bytes) -> str:

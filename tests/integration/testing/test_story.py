@@ -1,7 +1,11 @@
 """What a project's story can do on a local chain."""
 
+from dataclasses import dataclass
+from typing import Any
+
 import pytest
 from shared_chain import evm
+from waiting import on_virtual_time
 
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ChainUnderTest
@@ -73,3 +77,36 @@ async def test_a_call_that_cannot_mean_what_it_says_is_rejected(world: ChainUnde
         await chain.send(Call(STRICT, b"", chain_id=8453))
     with pytest.raises(ValueError, match="names no function"):
         await chain.call(STRICT)
+
+
+@dataclass
+class Responses:
+    """An endpoint that returns these results in order."""
+
+    results: list[bytes]
+    url: str = ""
+
+    async def request(self, method: str, *parameters: Any) -> str:
+        return f"0x{self.results.pop(0).hex()}"
+
+
+@pytest.mark.parametrize(
+    ("types", "waiting", "done"),
+    [
+        ("bool,bytes", (False, b"data"), (True, b"")),
+        ("(bool,uint256)", (False, 1), (True, 0)),
+        ("uint80,int256", (0, 0), (0, -1)),
+        ("uint256,bool", (0, False), (5, False)),
+        ("address", Address(bytes(20)), FRIEND),
+        ("bytes32", bytes(32), b"\x01" * 32),
+        ("uint256[2]", [0, 0], [0, 1]),
+        ("uint256[]", [], [0]),
+        ("string", "", "0"),
+    ],
+)
+@on_virtual_time
+async def test_until_waits_while_the_result_is_false_or_zero(types: str, waiting: Any, done: Any) -> None:
+    function = parse_function_signature(f"read()({types})")
+    rpc = Responses([function.encode_return_data(value) for value in (waiting, done)])
+    returned = await LocalChain(rpc, (), print).until(STRICT, function)
+    assert function.encode_return_data(returned) == function.encode_return_data(done)
