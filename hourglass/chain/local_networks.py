@@ -10,6 +10,8 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 LOCAL_AVS = Address(keccak(b"hourglass local avs")[-ADDRESS_BYTES:])
 """The AVS address on local networks. It has no key and no contract, so no launch can register it with EigenLayer."""
+NETWORK_SLOT = "0x" + keccak(b"hourglass local network contract").hex()
+"""The storage slot that marks a local network's own contracts. It holds the address of that network's state machine."""
 
 
 def is_local(source_chain_id: object, avs: object) -> bool:
@@ -23,3 +25,12 @@ async def is_local_network(source: EvmChain) -> bool:
         return False
     (avs,) = await source.view(source.machine, source.state_machine, "avs")
     return is_local(source.chain_id, avs)
+
+
+async def is_network_contract(source: EvmChain, address: Address) -> bool:
+    """Return True if the local network has deployed this contract for itself. Raises ChainError.
+
+    Anvil's first account deploys them, so its first addresses on another anvil chain collide with theirs.
+    """
+    mark = await source.rpc.request("eth_getStorageAt", str(address), NETWORK_SLOT, "latest")
+    return int(mark, 16) == int.from_bytes(source.state_machine)

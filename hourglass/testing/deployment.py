@@ -18,6 +18,7 @@ from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.local_networks import LOCAL_AVS as LOCAL_AVS
+from hourglass.chain.local_networks import NETWORK_SLOT
 from hourglass.chain.transactions.encoding import compute_create_address, signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
@@ -169,6 +170,13 @@ async def deploy_local(
 
     funded = {*aggregators, *(registration.address for registration in registrations)}
     await asyncio.gather(script.run(), *(chain.fund(address, BALANCE_WEI) for address in funded))
+    mark = "0x" + found["state_machine"].rjust(WORD_BYTES, b"\0").hex()
+    own = {table, ecdsa_table, registrar, judge, *found.values()} - {
+        admin.address
+    }  # the admin acts as the timelock
+    await asyncio.gather(
+        *(chain.request("anvil_setStorageAt", str(each), NETWORK_SLOT, mark) for each in own)
+    )
     return Deployment(
         found["state_machine"],
         found["implementation"],

@@ -16,7 +16,7 @@ from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.mocks import constructing_at
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
-from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, read_addresses
+from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, placeholder_address, read_addresses
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.testing.anvil import Anvil
@@ -46,6 +46,13 @@ async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Depl
     recorded, deployed = read_addresses(folder, LOCAL_CHAIN), dict[str, Address]()
     resolved = await resolve_locally(folder, anvil, deployment, Outlines(folder, reuses_imports=True))
     project = resolved.config
+    for name in (*project.policies, *project.all_contracts):
+        # The tests have already looked up the address, so the contract cannot move.
+        if name in recorded and await anvil.request("eth_getCode", str(recorded[name]), "latest") != "0x":
+            raise invalid_config_error(
+                f"{folder / ADDRESSES} lists {name} at {recorded[name]} on chain {LOCAL_CHAIN}, which is one of the "
+                "local network's own contracts. Delete that entry."
+            )
     references = with_project_references(project, await read_local_references(anvil, deployment), LOCAL_CHAIN)
     # Constructors see the same `msg.sender` as under `hourglass dev`: the creator for mocks, or else the proxy.
     await anvil.request("anvil_impersonateAccount", str(FACTORY))

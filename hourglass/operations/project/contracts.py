@@ -13,6 +13,7 @@ from hourglass.chain.builds import FIRST_HALTING_RELEASE, GUARDED_FEEDS, in_ever
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import FACTORY, compute_create2_address, deploy_if_missing
+from hourglass.chain.local_networks import is_network_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
@@ -22,11 +23,11 @@ from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.allowed_calls import CALLS_KEY, encode_prefix, parse_allowed_calls
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.call_names import CallNames
-from hourglass.operations.project.creations import Creation, create2_salt, find_caller_dependent
+from hourglass.operations.project.creations import Creation, check_callers, create2_salt
 from hourglass.operations.project.descriptions import describe_arguments, describe_policy
 from hourglass.operations.project.feed_settings import HASHED_TEXT
 from hourglass.operations.project.forwarder_checks import describe_missing_target
-from hourglass.operations.project.mocks import constructing_at, mark_as_mock
+from hourglass.operations.project.mocks import clear_storage, constructing_at, mark_as_mock
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
 from hourglass.operations.project.policy_terms import explain_rejection, require_no_relaxation
@@ -35,7 +36,7 @@ from hourglass.operations.project.resolved import ResolvedProject, naming_entry
 from hourglass.operations.project.settings import ContractSpec, is_forwarder
 from hourglass.operations.project.stated_decimals import read_stated_decimals
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
-from hourglass.operations.safe_mode import is_for_safe, is_simulated
+from hourglass.operations.safe_mode import add_caveat, is_for_safe, is_simulated
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_SOURCE_CHAINS,
@@ -133,12 +134,12 @@ class _Deployer:
         }
         # Build every entry first, so that a mistake in the last one costs no gas.
         addresses, creations = await self._plan(contracts, known, recorded)
-        in_place = await self._check_callers(addresses, creations)
+        in_place, warnings = await self._check_callers(addresses, creations)
         await self._check_forwarders(
             {name: contracts[name] for name in creations if name in contracts}, known | addresses
         )
         for name, creation in creations.items():
-            if self.options.shows_terms and not await chain.has_code(addresses[name]):
+            if self.options.shows_terms and await self._is_new(creation, addresses[name]):
                 note(f"→ {name} will be a {creation.contract} at {addresses[name]}, deployed with:")
                 for term in creation.terms:
                     note(f"    {term}")
@@ -153,6 +154,8 @@ class _Deployer:
                 gas_used = await self._create(
                     creations[name], addresses, recorded.get(name), name in in_place
                 )
+                if name in warnings:
+                    add_caveat(chain.chain_id, warnings[name])
             if name not in known:
                 saved[name] = address
                 if not is_simulated():
@@ -171,9 +174,10 @@ class _Deployer:
         """Return the chain's entries in `addresses.json`. Raises ConfigError if a real contract is missing."""
         project, chain = self.project, self.chain
         if project.is_local:
+            recorded = {}
             with suppress(DefinitionError):  # a local network overwrites invalid entries
-                return read_addresses(project.folder, chain.chain_id)
-            return {}
+                recorded = read_addresses(project.folder, chain.chain_id)
+            return await self._without_collisions(recorded, entries) if chain is self.source else recorded
         recorded = read_addresses(project.folder, chain.chain_id)
         if self.source.chain_id in LOCAL_SOURCE_CHAINS:
             # `hourglass dev` and earlier rehearsals leave their addresses under the same chain ID.
@@ -191,25 +195,57 @@ class _Deployer:
                 )
         return recorded
 
+    async def _without_collisions(
+        self, recorded: Mapping[str, Address], entries: Collection[str]
+    ) -> dict[str, Address]:
+        """Drop the project's entries at whose addresses the local network has a contract of its own."""
+        kept = dict(recorded)
+        for name, address in recorded.items():
+            if name in entries and await is_network_contract(self.chain, address):
+                del kept[name]
+                self.sender.progress.note(
+                    f"! {ADDRESSES} lists {name} at {address}, which is one of this local network's own contracts. "
+                    f"{name} gets a new address, which replaces that entry."
+                )
+        return kept
+
+    async def _is_new(self, creation: Creation, address: Address) -> bool:
+        return creation.replaces_mock or not await self.chain.has_code(address)
+
     def _is_final(self, name: str, address: Address, entries: Collection[str]) -> bool:
         """Return True if a recorded address stays as it is, even if the project's entry has changed."""
         if name in self._mocks:
-            # Only a mock at its own CREATE2 address is known to have got that address from this module.
-            return self.project.mock_origins.get(name, address) != address
+            origin = self.project.mock_origins.get(name, address)
+            # A Safe's batch cannot rebuild a mock at a listed address.
+            return origin is None or (is_for_safe() and origin != address)
         return not self.project.is_local or name not in entries
 
     async def _check_callers(
         self, addresses: Mapping[str, Address], creations: Mapping[str, Creation]
-    ) -> set[str]:
-        """Reject contracts that would belong to the CREATE2 proxy. Return the mocks that the creator must construct."""
+    ) -> tuple[set[str], dict[str, str]]:
+        """Reject contracts that would belong to the CREATE2 proxy.
+
+        Returns the mocks that the creator must construct, and a warning for each contract that could not be checked.
+        """
         note = self.sender.progress.note
         planned = [
             (creation, addresses[name])
             for name, creation in creations.items()
-            if not await self.chain.has_code(addresses[name])
+            if await self._is_new(creation, addresses[name])
         ]
-        in_place = {creation.name for creation, address in planned if address != creation.create2_address}
-        for name in await find_caller_dependent(self.chain, self.sender.account.address, planned, note):
+        in_place = {
+            creation.name
+            for creation, address in planned
+            if creation.replaces_mock or address != creation.create2_address
+        }
+        check = await check_callers(self.chain, self.sender.account.address, planned)
+        for name, reason in check.reverting.items():
+            if not self.project.is_local:
+                raise invalid_config_error(
+                    f"The constructor of {name} fails on chain {self.chain.chain_id}: {reason}. Correct its arguments "
+                    f"in {PROJECT}. Nothing was sent."
+                )
+        for name in check.dependent:
             if name in self._mocks and not is_for_safe():
                 in_place.add(name)
                 continue
@@ -221,7 +257,14 @@ class _Deployer:
             if not self.project.is_local:
                 raise invalid_config_error(problem)
             note(f"! {problem} Only a local network deploys it as it is.")
-        return in_place
+        warnings = {
+            name: f"{name} is NOT CHECKED, because its constructor could not be simulated ({reason}). Make sure that "
+            f"it gives no role or tokens to msg.sender, which is the CREATE2 proxy {FACTORY}."
+            for name, reason in (check.reverting | check.unchecked).items()
+        }
+        for warning in warnings.values():
+            note(f"! {warning}")
+        return in_place, warnings
 
     async def _check_forwarders(
         self, new: Mapping[str, ContractSpec], addresses: Mapping[str, Address]
@@ -278,12 +321,15 @@ class _Deployer:
                 creation = await self._build_policy(name, network)
             kept = recorded.get(name)
             unchanged = unchanged_addresses(name, creation.contract, creation.code)
-            if kept and kept in unchanged and await chain.has_code(kept):
+            origin = project.mock_origins.get(name) if kept and name in self._mocks else None
+            if kept and (origin or kept) in unchanged and await chain.has_code(kept):
                 addresses[name] = kept
                 continue
             addresses[name], creations[name] = creation.create2_address, creation
-            if kept and name in self._mocks and name not in project.mock_origins and not is_for_safe():
-                addresses[name] = kept  # the user may have written it, so the mock goes there
+            if kept and name in self._mocks and origin != kept and not is_for_safe():
+                # Only a mock at its own CREATE2 address is known to have got that address from this module. The user
+                # may have written any other, so the mock goes there.
+                addresses[name], creations[name] = kept, replace(creation, replaces_mock=origin is not None)
         return addresses, creations
 
     def _build_contract(
@@ -340,7 +386,12 @@ class _Deployer:
         await self._check_subscription(creation.arguments, addresses)  # a new policy exists only now
         for library in creation.libraries:
             gas_used += await deploy_if_missing(chain, sender, library)
-        address, is_new = addresses[name], not await chain.has_code(addresses[name])
+        address, is_new = addresses[name], await self._is_new(creation, addresses[name])
+        if creation.replaces_mock:
+            await clear_storage(chain.rpc, name, address)
+            sender.progress.note(
+                f"! {name} has changed, so it is built again at {address}, with empty storage."
+            )
         if is_in_place:
             async with constructing_at(chain.rpc, name, address, creation.code, sender.account.address):
                 call = CallContract(address, b"")

@@ -1,12 +1,13 @@
 """The planned deployment of a project's contract, and a simulation of whether its constructor uses `msg.sender`.
 
 Under CREATE2, `msg.sender` is the deployment proxy, which can neither call nor withdraw. The simulation runs each
-constructor for two callers at the same address, and compares the code and storage that result. It therefore finds
-owners, roles, minted tokens and immutables alike, and ignores a caller that only appears in an event.
+constructor in a real creation, for two callers at the same address, and compares the code and storage that result. It
+therefore finds owners, roles, minted tokens and immutables alike, and ignores a caller that only appears in an event.
 """
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.chain.client import EvmChain
@@ -21,8 +22,15 @@ from hourglass.operations.safe.fork import Fork
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 OTHER_CALLER = Address(keccak(b"hourglass other deployer")[-ADDRESS_BYTES:])
-CALL_AND_RETURN = "0x6000600060006000600073{address}5af13d600060003e602e573d6000fd5b3d6000f3"
-"""EVM code that calls an address without calldata, and returns or reverts with its output."""
+SWITCH, CONSTRUCTOR = (
+    Address(keccak(label)[-ADDRESS_BYTES:]) for label in (b"hourglass switch", b"hourglass code")
+)
+CALL, CALLCODE, DELEGATECALL = "f1", "f2", "f4"
+FORWARD = "0x6000600060006000600073{address}5a{opcode}3d600060003e602e573d6000fd5b3d6000f3"
+"""EVM code that runs an address's code without calldata, and returns or reverts with its output."""
+CREATE = "0x3660006000373660006000f03d600060003e6019573d6000fd5b00"
+"""EVM code that creates a contract from its calldata. Unlike the proxy, it passes on the constructor's revert data."""
+SIMULATION_ERRORS = (ChainError, ConfigError, RpcRefusedError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +45,8 @@ class Creation:
     libraries: Sequence[bytes] = ()
     is_bundled: bool = True
     """True for a contract of this package, whose consumers take their owner as an argument."""
+    replaces_mock: bool = False
+    """True if an earlier version of the mock is at the address."""
 
     @property
     def create2_address(self) -> Address:
@@ -49,59 +59,139 @@ def create2_salt(name: str) -> bytes:
     return bytes(keccak(name.encode()))
 
 
-async def find_caller_dependent(
-    chain: EvmChain,
-    creator: Address,
-    planned: Sequence[tuple[Creation, Address]],
-    note: Callable[[str], None],
-) -> list[str]:
-    """Return the names of the new contracts whose code or storage would depend on the constructor's caller.
+@dataclass(slots=True)
+class CallerCheck:
+    """The outcome of simulating new contracts' constructors."""
 
-    The contracts are created in order on a local fork, and nothing is sent. If that fails, `note` receives a warning.
-    """
-    unchecked, found = [creation.name for creation, _ in planned if not creation.is_bundled], list[str]()
-    if not unchecked:
-        return found
+    dependent: list[str] = field(default_factory=list)
+    """The contracts whose code or storage would depend on the constructor's caller."""
+    unchecked: dict[str, str] = field(default_factory=dict)
+    """The reason why a constructor could not be simulated, by contract."""
+    reverting: dict[str, str] = field(default_factory=dict)
+    """The revert reasons of the constructors that the real chain rejects too, by contract."""
+
+
+async def check_callers(
+    chain: EvmChain, creator: Address, planned: Sequence[tuple[Creation, Address]]
+) -> CallerCheck:
+    """Create the contracts in order on a local fork, and test each for two callers. Nothing is sent."""
+    # A mock that the creator constructs at a listed address never sees the proxy.
+    pending = [
+        creation.name
+        for creation, address in planned
+        if not creation.is_bundled and not creation.replaces_mock and address == creation.create2_address
+    ]
+    check = CallerCheck()
+    if not pending:
+        return check
     try:
         async with Fork.start(chain.rpc, chain.chain_id) as fork:
-            for creation, address in planned:
-                for library in creation.libraries:
-                    if not await fork.has_code(compute_create2_address(library)):
-                        await fork.execute(creator, FACTORY, SALT + library)
-                if creation.name in unchecked:
-                    if await _depends_on_caller(fork, creator, creation.code, address):
-                        found.append(creation.name)
-                    unchecked.remove(creation.name)
-                if not unchecked:
+            for index, (creation, address) in enumerate(planned):
+                if creation.name in pending:
+                    try:
+                        await _create_libraries(fork, creator, creation)
+                        if await _depends_on_caller(fork, creator, creation.code, address):
+                            check.dependent.append(creation.name)
+                    except SIMULATION_ERRORS as error:
+                        is_certain = _is_revert(error) and await _always_reverts(
+                            chain, creator, creation, [earlier for _, earlier in planned[:index]]
+                        )
+                        (check.reverting if is_certain else check.unchecked)[creation.name] = _describe(error)
+                    pending.remove(creation.name)
+                if not pending:
                     break
-                if address == creation.create2_address and creation.name not in found:
-                    await fork.execute(creator, FACTORY, create2_salt(creation.name) + creation.code)
-                else:
-                    async with constructing_at(fork.rpc, creation.name, address, creation.code, creator):
-                        await fork.execute(creator, address, b"")
-    except (ChainError, ConfigError, RpcRefusedError) as error:
-        reason = str(error)
-        if isinstance(error, RpcRefusedError) and error.is_revert:
-            reason = f"a constructor reverted: {error_text(error.data)}"
-        note(
-            f"! The constructor of {', '.join(unchecked)} could not be simulated ({reason}). Make sure that it gives "
-            f"no role or tokens to msg.sender, which is the CREATE2 proxy {FACTORY}."
-        )
-    return found
+                # A later constructor that needs this contract fails, and is reported then.
+                with suppress(*SIMULATION_ERRORS):
+                    await _create(fork, creator, creation, address)
+    except SIMULATION_ERRORS as error:
+        check.unchecked |= dict.fromkeys(pending, _describe(error))
+    return check
+
+
+def _is_revert(error: Exception) -> bool:
+    return isinstance(error, RpcRefusedError) and error.is_revert
+
+
+def _describe(error: Exception) -> str:
+    if isinstance(error, RpcRefusedError) and error.is_revert:
+        return f"it reverted with {error_text(error.data)}" if error.data else "it reverted without a reason"
+    return str(error)
+
+
+async def _always_reverts(
+    chain: EvmChain, creator: Address, creation: Creation, earlier: Sequence[Address]
+) -> bool:
+    """Return True if the real chain confirms a revert. Anvil lacks some chains' precompiles, so it may be wrong."""
+    if creation.libraries or any(bytes(address) in creation.code for address in earlier):
+        return False  # the real chain does not have those contracts yet
+    data = create2_salt(creation.name) + creation.code
+    try:
+        call = {"from": str(creator), "to": str(FACTORY), "data": f"0x{data.hex()}"}
+        await chain.rpc.request("eth_call", call, "latest")
+    except (ChainError, RpcRefusedError) as error:
+        return _is_revert(error)
+    return False
+
+
+async def _create_libraries(fork: Fork, creator: Address, creation: Creation) -> None:
+    for library in creation.libraries:
+        if not await fork.has_code(compute_create2_address(library)):
+            await fork.execute(creator, FACTORY, SALT + library)
+
+
+async def _create(fork: Fork, creator: Address, creation: Creation, address: Address) -> None:
+    await _create_libraries(fork, creator, creation)
+    if address == creation.create2_address:
+        with suppress(RpcRefusedError):  # a mock's constructor may accept only the creator
+            await fork.execute(creator, FACTORY, create2_salt(creation.name) + creation.code)
+            return
+    async with constructing_at(fork.rpc, creation.name, address, creation.code, creator):
+        await fork.execute(creator, address, b"")
+
+
+def _forward(opcode: str, address: Address) -> str:
+    return FORWARD.format(opcode=opcode, address=bytes(address).hex())
 
 
 async def _depends_on_caller(fork: Fork, creator: Address, code: bytes, address: Address) -> bool:
     """Compare the constructor's effects for two callers. Raises RpcRefusedError if it fails for both."""
+    # A new contract's address depends on its creator, so the proxy creates the same stub twice, and the stub runs the
+    # constructor. DELEGATECALL keeps the proxy as the caller, and CALLCODE makes it the new contract. As in any
+    # creation, the contract has no code meanwhile, which OpenZeppelin's `initializer` checks.
+    call = {"from": str(creator), "to": str(FACTORY), "data": _forward(DELEGATECALL, SWITCH)}
+    codes = {FACTORY: CREATE, CONSTRUCTOR: f"0x{code.hex()}"}
+    overrides = {str(account): {"code": text} for account, text in codes.items()}
+    runs = [
+        (call, overrides | {str(SWITCH): {"code": _forward(opcode, CONSTRUCTOR)}})
+        for opcode in (DELEGATECALL, CALLCODE)
+    ]
+    try:
+        return await _have_different_effects(fork, runs)
+    except RpcRefusedError as error:
+        if not error.is_revert:
+            raise
+    # The constructor may need its real address, for example because of an allowance. It then runs as that address's
+    # code. The caller is a contract in both runs, so that `tx.origin` stays the creator.
+    overrides = {str(address): {"code": f"0x{code.hex()}", "nonce": "0x1"}}
+    runs = [
+        (
+            {"from": str(creator), "to": str(caller)},
+            overrides | {str(caller): {"code": _forward(CALL, address)}},
+        )
+        for caller in (FACTORY, OTHER_CALLER)
+    ]
+    return await _have_different_effects(fork, runs)
+
+
+async def _have_different_effects(
+    fork: Fork, runs: Sequence[tuple[dict[str, str], dict[str, dict[str, str]]]]
+) -> bool:
+    """Compare two calls with their state overrides. Raises RpcRefusedError if both revert."""
     outcomes: list[object] = []
-    for caller in (FACTORY, OTHER_CALLER):
-        # The caller is a contract in both runs, so that `tx.origin` stays the creator.
-        overrides = {
-            str(address): {"code": f"0x{code.hex()}", "nonce": "0x1"},
-            str(caller): {"code": CALL_AND_RETURN.format(address=bytes(address).hex())},
-        }
-        call = {"from": str(creator), "to": str(caller), "gas": hex(MAX_SIMULATION_GAS)}
+    for request, overrides in runs:
+        call = request | {"gas": hex(MAX_SIMULATION_GAS)}
         try:
-            runtime = await fork.rpc.request("eth_call", call, "latest", overrides)
+            returned = await fork.rpc.request("eth_call", call, "latest", overrides)
         except RpcRefusedError as error:
             if not error.is_revert or outcomes == [None]:
                 raise
@@ -115,5 +205,5 @@ async def _depends_on_caller(fork: Fork, creator: Address, code: bytes, address:
             for key in ("code", "storage")
             if state.get(key)
         }
-        outcomes.append((runtime, written))
+        outcomes.append((returned, written))
     return outcomes[0] != outcomes[1]

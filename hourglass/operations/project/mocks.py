@@ -1,5 +1,7 @@
 """Constructs contracts at chosen addresses on anvil, and distinguishes mocks from the contracts that they replace."""
 
+import gzip
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -24,7 +26,9 @@ async def constructing_at(
     The block must send a transaction without calldata from `caller` to the address, which runs the constructor.
     """
     await rpc.request("anvil_setCode", str(address), f"0x{creation.hex()}")
-    await rpc.request("anvil_setNonce", str(address), "0x1")  # as after CREATE2 (EIP-161)
+    # A new contract's nonce is 1 (EIP-161). An earlier mock's nonce stays, because its children still exist.
+    if not int(await rpc.request("eth_getTransactionCount", str(address), "latest"), 16):
+        await rpc.request("anvil_setNonce", str(address), "0x1")
     runtime = "0x"
     try:
         try:
@@ -40,6 +44,20 @@ async def constructing_at(
         runtime = code
     finally:
         await rpc.request("anvil_setCode", str(address), runtime)
+
+
+async def clear_storage(rpc: RpcConnection, name: str, address: Address) -> None:
+    """Empty a mock's storage, except for its mark. Raises ConfigError or ChainError."""
+    try:
+        dump = await rpc.request("anvil_dumpState")  # no other method of anvil lists an account's slots
+    except RpcRefusedError as error:
+        raise invalid_config_error(
+            f"{name} has changed, but its storage cannot be read ({error}). Restart the local network."
+        ) from error
+    accounts = json.loads(gzip.decompress(bytes.fromhex(dump[2:])))["accounts"]
+    for slot in accounts[f"0x{bytes(address).hex()}"]["storage"]:
+        if int(slot, 16) != int(ORIGIN_SLOT, 16):
+            await rpc.request("anvil_setStorageAt", str(address), slot, "0x" + "00" * WORD_BYTES)
 
 
 async def mark_as_mock(rpc: RpcConnection, address: Address, origin: Address) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.local_networks import is_local_network
+from hourglass.chain.local_networks import is_local_network, is_network_contract
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
@@ -180,7 +180,9 @@ class ResolvedProject:
         return {
             name: await read_mock_origin(source.rpc, listed[name])
             for name in self.config.stand_ins
-            if name in listed and await source.has_code(listed[name])
+            if name in listed
+            and await source.has_code(listed[name])
+            and not await is_network_contract(source, listed[name])
         }
 
     async def _find_adopted(self, chain: EvmChain) -> frozenset[str]:

@@ -17,15 +17,17 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import FACTORY
 from hourglass.chain.local_networks import is_local_network
 from hourglass.cli.local.contracts import local_chain_config
+from hourglass.cli.local.fixed_addresses import deploy_at_known_addresses
 from hourglass.cli.local.project import LocalProject
 from hourglass.client.progress import ClientProgress
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.changes import changed_contracts, review_contracts
 from hourglass.operations.project.contracts import deploy_contracts
 from hourglass.operations.project.resolved import ResolvedProject
+from hourglass.operations.safe.fork import Fork
 from hourglass.project.contract_addresses import (
     LOCAL_CHAIN,
     contract_address,
@@ -33,6 +35,7 @@ from hourglass.project.contract_addresses import (
     unrecorded_lookups,
     write_addresses,
 )
+from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
@@ -41,14 +44,23 @@ from hourglass.workflow.identifiers import Address
 REAL, OWNER, TOKEN = (Address(bytes([number]) * 20) for number in (0x7A, 0x7B, 0x7C))
 RETURNS_CODE = "60015ff3"
 OWNED, PLAIN = "335f55" + RETURNS_CODE, "60075f55" + RETURNS_CODE
+WITHOUT_CODE = "303b156009575f5ffd5b"
+"""Reverts if its own address has code, as OpenZeppelin's `initializer` does in a constructor."""
+CHILD_WITH_CALLER = "60735f533360601b600152625f550060e81b60155260185f5ff050"
+"""Creates a contract that stores this constructor's caller."""
+REVERTS = "5f5ffd"
 DEPENDENT = {
     "owner": OWNED,
     "role or balance": "335f52600160205f20555f5f52" + RETURNS_CODE,
     "immutable": "3360015260215ff3",
     "hash of the caller": "335f5260205f205f555f5f52" + RETURNS_CODE,
     "salt of a child": "335f5f5ff55f55" + RETURNS_CODE,
+    "owner behind an initializer": WITHOUT_CODE + OWNED,
+    "owner of a child": CHILD_WITH_CALLER + RETURNS_CODE,
 }
 INDEPENDENT = {
+    "initializer": WITHOUT_CODE + PLAIN,
+    "hash of its own address": "305f5260205f205f55" + RETURNS_CODE,
     "event": "335f5fa1" + RETURNS_CODE,
     "transferred ownership": "335f55" + PLAIN,
     "tx.origin": "325f55" + RETURNS_CODE,
@@ -140,8 +152,11 @@ async def test_a_local_network_keeps_every_entry_that_the_user_wrote(project: Pr
     assert await project.changed() == set()
 
     project.write("stand_ins: {Live: [Mock], Absent: [Mock]}\n", Mock=OWNED)
-    assert await project.deploy() == first
     assert await project.changed() == {"Absent"}
+    assert await project.deploy() == first
+    creator = int.from_bytes(project.deployment.admin.address)
+    assert (await project.first_slot(REAL), await project.first_slot(OWNER)) == (0, creator)
+    assert await project.changed() == set()
 
 
 async def test_a_mock_belongs_to_the_creator_and_is_replaced_once_it_changes(project: Project) -> None:
@@ -209,3 +224,68 @@ async def test_a_safe_gets_no_batch_for_a_contract_that_would_belong_to_the_prox
     with pytest.raises(ConfigError, match=r"constructor of B .* msg.sender"):
         await user.propose("deploy", "contracts")
     assert not (rehearsal.folder / ".hourglass").exists()
+
+
+async def test_a_constructor_that_cannot_be_simulated_does_not_hide_a_later_owner(rehearsal: Project) -> None:
+    rehearsal.write("contracts: {A: [A], B: [Owned]}", A=WITHOUT_CODE + RETURNS_CODE, Owned=OWNED)
+    with pytest.raises(ConfigError, match=r"constructor of B .* msg.sender"):
+        await rehearsal.deploy()
+    assert rehearsal.notes == []
+    # The real chain cannot confirm the revert of a constructor that refers to a new contract.
+    rehearsal.write("contracts: {P: [Plain], A: [A, $P], B: [Owned]}", Plain=PLAIN)
+    abi = [{"type": "constructor", "inputs": [{"name": "other", "type": "address"}]}]
+    (rehearsal.folder / "out" / "A.json").write_text(json.dumps({"abi": abi, "bytecode": REVERTS}))
+    with pytest.raises(ConfigError, match=r"constructor of B .* msg.sender"):
+        await rehearsal.deploy()
+
+
+async def test_a_constructor_that_reverts_is_rejected_before_the_first_transaction(
+    rehearsal: Project,
+) -> None:
+    rehearsal.write("contracts: {A: [Plain], B: [Reverts]}", Plain=PLAIN, Reverts=REVERTS)
+    before = await rehearsal.chain.head()
+    with pytest.raises(ConfigError, match="constructor of B fails"):
+        await rehearsal.deploy()
+    assert await rehearsal.chain.head() == before
+
+
+async def test_without_a_simulation_each_contract_is_flagged_before_the_first_transaction(
+    rehearsal: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def start(*_: object) -> None:
+        raise ChainError(Reason.ENDPOINT_REFUSED, "no state")
+
+    monkeypatch.setattr(Fork, "start", start)
+    rehearsal.write("contracts: {A: [Plain], B: [Plain]}", Plain=PLAIN)
+    assert set(await rehearsal.deploy()) == {"A", "B"}
+    assert [note.partition(",")[0] for note in rehearsal.notes[:2]] == [
+        "! A is NOT CHECKED",
+        "! B is NOT CHECKED",
+    ]
+
+
+async def test_a_changed_mock_at_a_listed_address_starts_with_empty_storage(project: Project) -> None:
+    write_addresses(project.folder, LOCAL_CHAIN, {"Target": TOKEN})
+    creates_child = "5f5f5ff0600957fefe5b"
+    for code, stored in ((PLAIN, 7), (RETURNS_CODE, 0), (PLAIN, 7)):
+        project.write("stand_ins: {Target: [Mock]}", Mock=creates_child + code)
+        assert (await project.deploy(), await project.first_slot(TOKEN)) == ({"Target": TOKEN}, stored)
+    head = await project.chain.head()
+    assert (await project.deploy(), await project.chain.head()) == ({"Target": TOKEN}, head)
+
+
+async def test_the_local_networks_own_contract_is_neither_taken_for_the_real_one_nor_overwritten(
+    project: Project,
+) -> None:
+    deployment, rpc = project.deployment, project.chain.rpc
+    anvil = cast("Any", DevelopmentChain(rpc.url, LOCAL_CHAIN, (deployment.admin,), rpc))
+    project.write("stand_ins: {Target: [Mock]}", Mock=PLAIN)
+    for own in (deployment.operator_table, deployment.judge, deployment.state_machine, deployment.deliveries):
+        code = await rpc.request("eth_getCode", str(own), "latest")
+        write_addresses(project.folder, LOCAL_CHAIN, {"Target": own})
+        with pytest.raises(ConfigError, match="local network's own contracts"):
+            await deploy_at_known_addresses(project.folder, anvil, deployment)
+        target = (await project.deploy())["Target"]
+        assert (target == own, await project.first_slot(target)) == (False, 7)
+        assert str(own) in project.notes[-1]
+        assert await rpc.request("eth_getCode", str(own), "latest") == code
