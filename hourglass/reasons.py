@@ -1657,6 +1657,12 @@ class Reason(Enum):
         "`prepare` or `play` in story.py raised an exception on the local network.",
         "Check the reported line. If the story timed out, `hourglass status` shows what it was waiting for.",
     )
+    LOCAL_SERVER_EXITED = (
+        "local_server_exited", Fault.WORLD,
+        "A server of the local network has exited.",
+        "anvil or nats-server crashed, ran out of memory or was killed while `hourglass dev` was running.",
+        "Remove the cause that the server's output shows, and start `hourglass dev` again.",
+    )
     COVER_TOO_LATE = (
         "cover_too_late", Fault.USER,
         "An execution that has started cannot be insured.",

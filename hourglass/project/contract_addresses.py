@@ -9,7 +9,7 @@ import json
 import os
 import stat
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -203,25 +203,44 @@ def read_all_addresses(folder: Path) -> list[dict[str, Address]]:
 
 
 @contextmanager
-def temporary_addresses(folder: Path, chains: Mapping[int, dict[str, Address]]) -> Iterator[None]:
-    """Replace these chains' entries in `addresses.json` during the block, and remove them afterwards."""
+def temporary_addresses(
+    folder: Path, chains: Mapping[int, dict[str, Address]], deployed: Collection[str]
+) -> Iterator[None]:
+    """Add entries to `addresses.json` for the duration of the block. Raises DefinitionError.
+
+    `deployed` names the entries that the block writes itself. Afterwards, those and the added entries are as they
+    were before. Every other entry stays, even if the user has written it in the meantime.
+    """
     path = folder / ADDRESSES
     before = path.read_bytes() if path.is_file() else None
+    written = {chain_id: read_addresses(folder, chain_id) for chain_id in chains}
+    original = json.loads(decode_text(before)) if before else {}
     for chain_id, addresses in chains.items():
-        if addresses or read_addresses(folder, chain_id):
-            write_addresses(folder, chain_id, addresses)
+        if addresses or written[chain_id]:
+            kept = {name: address for name, address in written[chain_id].items() if name not in deployed}
+            write_addresses(folder, chain_id, kept | addresses)
     try:
         yield
     finally:
-        with suppress(OSError, ValueError, AttributeError):  # the user may be editing the file
+        with suppress(
+            OSError, ValueError, AttributeError, DefinitionError
+        ):  # the user may be editing the file
             entries = json.loads(decode_text(path.read_bytes()))
-            rest = {key: value for key, value in entries.items() if key not in map(str, chains)}
-            if before is None and not rest:
+            for chain_id, addresses in chains.items():
+                key, now = str(chain_id), read_addresses(folder, chain_id)
+                started = written[chain_id] | addresses
+                edited = {name for name in {*now, *started} if now.get(name) != started.get(name)}
+                edited.difference_update(deployed)
+                rest = {name: text for name, text in original.get(key, {}).items() if name not in edited}
+                entries[key] = rest | {name: entries[key][name] for name in now if name in edited}
+                if not entries[key] and key not in original:
+                    del entries[key]
+            if before is None and not entries:
                 path.unlink()
-            elif before and json.loads(decode_text(before)) == rest:
+            elif before and entries == original:
                 path.write_bytes(before)  # a release's digest covers the file's exact bytes
             else:
-                path.write_text(json.dumps(rest, indent=2) + "\n", "utf-8")
+                path.write_text(json.dumps(entries, indent=2) + "\n", "utf-8")
 
 
 def write_addresses(folder: Path, chain_id: int, addresses: dict[str, Address]) -> None:

@@ -71,6 +71,16 @@ class Anvil(DevelopmentChain):
         """The process ID of anvil."""
         return self._process.handle.pid
 
+    @property
+    def exit_code(self) -> int | None:
+        """None while anvil runs, or -n if signal n has ended anvil."""
+        return self._process.handle.returncode
+
+    @property
+    def last_output(self) -> str:
+        """The end of anvil's output, such as the message of a panic."""
+        return self._process.output_tail.decode("utf-8", errors="replace")
+
     async def save_and_stop(self, state: Path) -> None:
         """Mine a block, save the chain state to a file, and stop anvil. `restart_from_state` can restore the saved
         state.

@@ -2,15 +2,21 @@
 
 import asyncio
 import json
+import os
+import signal
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 from commands import local_network
 from faulty_endpoint import faulty_endpoint
+from forked import hourglass_program
 from waiting import eventually_blocking
 
 from hourglass.common.keccak import keccak
-from hourglass.project.contract_addresses import FORK_CHAIN, read_addresses
+from hourglass.project.contract_addresses import FORK_CHAIN, placeholder_address, read_addresses
+from hourglass.reasons import Reason
+from hourglass.runtime.process_group import child_process_group, stop_process
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import emit_log
 from hourglass.testing.story import calldata
@@ -96,3 +102,63 @@ async def test_a_project_reads_old_events_and_calls_the_real_contract_on_a_fork(
     assert endpoint.too_wide, "the search adapts to the provider's range limit"
     assert not [method for method in endpoint.asked if "send" in method or not method.startswith("eth_")]
     assert (tmp_path / "addresses.json").read_text() == addresses
+
+
+MONITOR = """
+from hourglass import Context, Workflow
+from protocol import VAULT
+
+monitor = Workflow("monitor", operator_set=1, threshold="66.67%")
+monitor.on_event(VAULT, "Paid(uint256)")
+
+@monitor.immediate(timeout=60)
+async def act(ctx: Context) -> int:
+    return 1
+"""
+PROTOCOL = 'from hourglass import contract_address\nVAULT, TYPO = contract_address("Vault"), contract_address("Typo")\n'
+
+
+async def test_a_helper_module_gets_the_real_address_and_dev_exits_with_anvil(tmp_path: Path) -> None:
+    async with Anvil.start() as real:
+        await real.request("anvil_setCode", str(TARGET), TARGET_CODE)
+        await real.mine()
+        addresses = json.dumps({real.chain_id: {"Vault": str(TARGET)}})
+        files = {
+            "hourglass.yaml": "{}",
+            "workflow.py": MONITOR,
+            "protocol.py": PROTOCOL,
+            "addresses.json": addresses,
+        }
+        for name, text in files.items():
+            (tmp_path / name).write_text(text)
+        dev = await asyncio.create_subprocess_exec(
+            *(hourglass_program(), "dev", "--operators", "1", "--fork-url", real.rpc_url),
+            cwd=tmp_path,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+            env={**os.environ, "COLUMNS": "240"},
+            process_group=child_process_group(),
+        )
+        assert dev.stdout is not None
+        try:
+            started = (await dev.stdout.readuntil(b"by schedule")).decode()
+            assert str(TARGET) in started
+            assert str(placeholder_address("Vault")) not in started
+            assert "Typo has no address" in started
+            os.kill(find_anvil_of(tmp_path), signal.SIGKILL)
+            ended = (await dev.communicate())[0].decode()
+        finally:
+            await stop_process(dev)
+    assert dev.returncode
+    assert Reason.LOCAL_SERVER_EXITED.summary in ended
+    assert f"anvil (chain {FORK_CHAIN}) was ended by signal 9" in ended
+    assert (tmp_path / "addresses.json").read_text() == addresses
+
+
+def find_anvil_of(folder: Path) -> int:
+    """Return the process ID of the anvil that a command has started in this folder."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # the process has exited, or belongs to another user
+            if (process / "cwd").readlink() == folder.resolve() and "anvil" in (process / "comm").read_text():
+                return int(process.name)
+    pytest.fail(f"no anvil runs in {folder}")

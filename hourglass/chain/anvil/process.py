@@ -15,6 +15,7 @@ START_TIMEOUT_S = 60.0
 LISTENING_PREFIX = "Listening on "
 KEY_HEX_LENGTH = 66
 ERROR_TAIL_LINES = 20
+OUTPUT_TAIL_BYTES = 4096
 
 
 async def anvil_command(chain_id: int) -> tuple[str, ...]:
@@ -31,6 +32,8 @@ class AnvilProcess:
     address: str
     accounts: tuple[Account, ...]
     drain: asyncio.Task[None]
+    output_tail: bytearray
+    """The end of what anvil has printed since it began to listen."""
 
     @classmethod
     async def start(cls, arguments: tuple[str, ...], *extra_arguments: str) -> "AnvilProcess":
@@ -49,7 +52,10 @@ class AnvilProcess:
         except BaseException:
             await stop_process(handle)
             raise
-        return cls(arguments, handle, address, accounts, asyncio.create_task(_discard_output(handle.stdout)))
+        tail = bytearray()
+        return cls(
+            arguments, handle, address, accounts, asyncio.create_task(_drain(handle.stdout, tail)), tail
+        )
 
     async def stop(self) -> None:
         """Stop anvil."""
@@ -75,7 +81,8 @@ async def _wait_until_listening(output: asyncio.StreamReader) -> tuple[str, tupl
     raise ConfigError(Reason.INVALID_CONFIG, f"anvil did not start: {''.join(lines[-ERROR_TAIL_LINES:])}")
 
 
-async def _discard_output(output: asyncio.StreamReader) -> None:
-    """Discard anvil's output, since a full pipe would block the process."""
-    while await output.read(2**16):
-        pass
+async def _drain(output: asyncio.StreamReader, tail: bytearray) -> None:
+    """Read anvil's output, since a full pipe would block the process, and keep its end."""
+    while chunk := await output.read(2**16):
+        tail += chunk
+        del tail[:-OUTPUT_TAIL_BYTES]

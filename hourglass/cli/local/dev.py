@@ -19,7 +19,7 @@ from hourglass.cli.common.network import DEFAULT_NETWORK_FILE, load_network
 from hourglass.cli.common.screen import err, out, parse_markup, print_note
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.code_changes import ReloadWatcher
-from hourglass.cli.local.fork import FORK_URL, ForkOptions, choose_fork, open_fork
+from hourglass.cli.local.fork import FORK_URL, ForkOptions, choose_fork, open_fork, warn_about_placeholders
 from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.payload_use import reads_payload
 from hourglass.cli.local.preview import call_in_child
@@ -231,9 +231,9 @@ def dev(
             outlines = replace(resolved.load_outlines(), reuses_imports=False)
         return operator_sets_of(served), [each.permissions for each in loaded], required, outlines
 
-    has_contracts = folder is not None and bool(load_project(folder).all_contracts)
+    # A project's addresses are not final yet, and a module that this process imported would keep its placeholders.
     sets, declared, required, outlines = (
-        call_in_child(read_declarations) if has_contracts else read_declarations()
+        read_declarations() if folder is None else call_in_child(read_declarations)
     )
     project = project and replace(project, outlines=outlines)
 
@@ -273,6 +273,7 @@ async def _run_dev_network(
     fork: ForkOptions | None,
 ) -> None:
     from hourglass.testing.local_network import start_local
+    from hourglass.testing.server_exits import supervise
 
     folder = None if project is None else project.folder
     async with serve_example_prices() as feed_url, open_fork(fork, folder, _warn) as upstream:
@@ -280,17 +281,22 @@ async def _run_dev_network(
         if upstream is not None:
             resolved_plan = replace(resolved_plan, upstream=upstream, chain_id=FORK_CHAIN)
         print_note("Starting a local network …")
-        async with start_local(
-            resolved_plan,
-            lambda message: err.print(f"  {message}", style="dim"),
-            None if project is None else project.prepare,
-        ) as network:
+        async with (
+            start_local(
+                resolved_plan,
+                lambda message: err.print(f"  {message}", style="dim"),
+                None if project is None else project.prepare,
+            ) as network,
+            supervise(network, _warn),
+        ):
             with link_network_file(network.network_file):
                 logs = {
                     node.name: (node.process.log, node.process.log.stat().st_size) for node in network.agents
                 }
                 # After the ready line, the user may be saving a file, so read the workflows before it.
                 workflows = {spec: load_workflow(spec) for spec in served}
+                if upstream is not None:
+                    warn_about_placeholders(upstream.chain_id, _warn)
                 # An event starts nothing before its schedule exists, so create the schedules before the ready line.
                 schedules, descriptions = await _create_schedules(network, workflows, project)
                 deposit = None if resolved_plan.fees and schedules else SCHEDULE_DEPOSIT_ETHER

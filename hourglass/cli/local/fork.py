@@ -12,7 +12,10 @@ from hourglass.project.contract_addresses import (
     ADDRESSES,
     CHAIN,
     FORK_CHAIN,
+    PROJECT,
+    placeholder_address,
     read_addresses,
+    resolved_contract_addresses,
     temporary_addresses,
 )
 from hourglass.secrets.known import KNOWN
@@ -20,6 +23,7 @@ from hourglass.secrets.settings import secrets_in_urls
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
+    from hourglass.operations.project.settings import ProjectConfig
     from hourglass.testing.forked_chain import Upstream
     from hourglass.workflow.identifiers import Address
 
@@ -64,26 +68,49 @@ async def open_fork(
     if options is None:
         yield None
         return
+    from hourglass.operations.project.settings import load_project
     from hourglass.testing.forked_chain import open_upstream
 
     async with open_upstream(options.url, options.block, warn) as upstream:
         if folder is None:
             yield upstream
             return
-        real = await _find_real_contracts(folder, upstream, warn)
-        with temporary_addresses(folder, {FORK_CHAIN: real, FORK_CHAIN + 1: {}}):
+        project = load_project(folder)
+        real = await _find_real_contracts(folder, project, upstream, warn)
+        deployed = {*project.policies, *project.all_contracts, *project.destination_contracts}
+        with temporary_addresses(folder, {FORK_CHAIN: real, FORK_CHAIN + 1: {}}, deployed):
             yield upstream
 
 
-async def _find_real_contracts(
-    folder: Path, upstream: "Upstream", warn: Callable[[str], None]
-) -> "dict[str, Address]":
-    """Return the upstream chain's entries, except the project's own contracts, which trust the real network."""
-    from hourglass.operations.project.settings import load_project
+def warn_about_placeholders(chain_id: int, warn: Callable[[str], None]) -> None:
+    """Warn about each contract that the loaded workflows have looked up, and that the fork of a chain lacks."""
+    for addresses in resolved_contract_addresses(FORK_CHAIN).values():
+        for name, address in addresses.items():
+            if address == placeholder_address(name):
+                warn(
+                    f"{name} has no address on the fork, so the workflow uses a placeholder. List it for chain "
+                    f"{chain_id} in {ADDRESSES}, next to {PROJECT}."
+                )
 
-    project = load_project(folder)
-    listed = read_addresses(folder, upstream.chain_id)
+
+async def _find_real_contracts(
+    folder: Path, project: "ProjectConfig", upstream: "Upstream", warn: Callable[[str], None]
+) -> "dict[str, Address]":
+    """Return the entries for the fork, except the project's own contracts, which trust the real network."""
     own = {*project.policies, *project.contracts}
+    listed = {
+        name: address
+        for name, address in read_addresses(folder, upstream.chain_id).items()
+        if name not in own
+    }
+    for name, address in read_addresses(folder, FORK_CHAIN).items():
+        # A run that was killed leaves its entries, so they must not hide the real chain's.
+        if listed.get(name, address) != address:
+            warn(
+                f"{name} is {listed[name]}, as on chain {upstream.chain_id}. Its entry for {FORK_CHAIN} is ignored."
+            )
+        elif name in project.stand_ins and name not in listed and await upstream.has_code(address):
+            listed[name] = address
     for name in project.stand_ins:
         if name not in listed:
             warn(f"{name} is a mock, because {ADDRESSES} has no address for it on chain {upstream.chain_id}.")
@@ -92,4 +119,4 @@ async def _find_real_contracts(
                 f"{ADDRESSES} lists {name} at {listed[name]}, but chain {upstream.chain_id} has no contract there in "
                 f"block {upstream.block}. Correct the address, or fork a later block."
             )
-    return {name: address for name, address in listed.items() if name not in own}
+    return listed

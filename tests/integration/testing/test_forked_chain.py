@@ -1,11 +1,15 @@
 """Nothing that is signed on a fork is valid on the chain that it forks, and that chain does not change."""
 
+import asyncio
+import json
 from pathlib import Path
 
 import pytest
 from faulty_endpoint import faulty_endpoint
 from shared_chain import SharedChain, evm
+from waiting import eventually
 
+from hourglass.chain.anvil.system_slots import BLOCK_HASHES
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.cli.local.fork import ForkOptions, open_fork
@@ -14,6 +18,7 @@ from hourglass.project.contract_addresses import FORK_CHAIN, LOCAL_CHAIN, read_a
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, open_anvil_chain
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.forked_chain import open_upstream
+from hourglass.workflow.identifiers import Address
 
 
 async def test_a_transaction_and_a_certificate_of_the_fork_are_rejected_upstream(
@@ -90,3 +95,56 @@ async def test_a_block_that_cannot_serve_the_project_is_rejected(
         async with open_fork(ForkOptions(real.rpc_url, None), tmp_path, warnings.append):
             assert read_addresses(tmp_path, FORK_CHAIN) == {"Target": deployed.state_machine}
         assert [warning.partition(",")[0] for warning in warnings] == ["Other is a mock"]
+
+
+async def test_a_fork_mines_without_its_endpoint_and_a_read_outlasts_an_outage(
+    shared_chain: SharedChain,
+) -> None:
+    async with (
+        shared_chain.as_deployed() as (real, deployed),
+        faulty_endpoint(real.rpc_url) as endpoint,
+        open_upstream(endpoint.url, None, print) as upstream,
+        upstream.start_fork() as fork,
+    ):
+        endpoint.errs = True
+        endpoint.asked.clear()
+        await fork.mine(3)
+        assert not endpoint.asked
+        reading = asyncio.create_task(fork.request("eth_getStorageAt", str(deployed.judge), "0x5", "latest"))
+        await eventually(lambda: endpoint.asked.total() > 3, "retries")
+        endpoint.errs = False
+        assert await reading == await real.request("eth_getStorageAt", str(deployed.judge), "0x5", "latest")
+        for number in (upstream.block - 1, upstream.block + 1):
+            call = {"to": BLOCK_HASHES, "data": f"0x{number:064x}"}
+            block = await fork.request("eth_getBlockByNumber", hex(number), False)
+            assert await fork.request("eth_call", call, "latest") == block["hash"]
+
+
+async def test_the_users_entries_for_the_fork_are_used_and_kept(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    (tmp_path / "hourglass.yaml").write_text(
+        "stand_ins: {Target: [Mock], Other: [Mock]}\ncontracts: {Own: [Mock]}"
+    )
+    first, second = Address(b"\x11" * 20), Address(b"\x22" * 20)
+    async with shared_chain.as_deployed() as (real, deployed):
+        written = {"Mine": first, "Target": first, "Other": deployed.judge, "Own": first}
+        entries = {
+            LOCAL_CHAIN: {"Target": deployed.guard},
+            FORK_CHAIN: written,
+            FORK_CHAIN + 1: {"Far": first},
+        }
+        path, warnings = tmp_path / "addresses.json", list[str]()
+        text = json.dumps(
+            {key: {name: str(value) for name, value in each.items()} for key, each in entries.items()}
+        )
+        path.write_text(text)
+        async with open_fork(ForkOptions(real.rpc_url, None), tmp_path, warnings.append):
+            running = read_addresses(tmp_path, FORK_CHAIN)
+            assert running == {"Mine": first, "Target": deployed.guard, "Other": deployed.judge}
+            write_addresses(tmp_path, FORK_CHAIN, running | {"Own": second})
+        assert path.read_text() == text
+        assert [warning.split()[0] for warning in warnings] == ["Target"]
+        async with open_fork(ForkOptions(real.rpc_url, None), tmp_path, print):
+            write_addresses(tmp_path, FORK_CHAIN, running | {"Own": second, "Later": second})
+        assert read_addresses(tmp_path, FORK_CHAIN) == written | {"Later": second}
