@@ -54,6 +54,11 @@ def build_action_stream(
         raise DefinitionError(
             f'{where}: with the threshold "none", one operator could make any listed call: set "66.67%".'
         )
+    if interval_s > (period_s := base.settings.timeout_s - OVERLAP_S):
+        raise DefinitionError(
+            f"{where}: `every` is {interval_s} s, but each execution begins with a check, and one starts every "
+            f"{period_s} s. For a rarer call, return it from an `immediate` phase, and start that with `every`."
+        )
     if not depth:
         raise DefinitionError(
             f"{where}: its `depth` is {depth!r}; it must be at least 1, so that all operators read the same block."
@@ -82,6 +87,15 @@ def build_action_stream(
         result_type=stream_result_codec(ACTION),
         metadata=metadata,
     )
+
+
+def check_starts(phases: Sequence[Phase[Any]], starts: int) -> None:
+    """Raise DefinitionError if a workflow with a `watch` has a second trigger. `starts` counts its triggers."""
+    if starts > 1 and (watch := next((phase for phase in phases if phase.value_type is ACTION), None)):
+        raise DefinitionError(
+            f"phase {watch.name!r}: the workflow has {starts} triggers, and each would start another copy of this "
+            "`watch`. Give all watches the same `restart_every`, and move other triggers to another workflow."
+        )
 
 
 async def complete_value(phase: Phase[Any], context: Context, value: object) -> object:

@@ -3,11 +3,14 @@
 import asyncio
 from dataclasses import replace
 
+import pytest
 from simulation.keeper_network import POOL, QUORUM, Run, simulate
+from simulation.watch_network import read_verdict, trust_schedule
 
 from hourglass import Context, Workflow
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.extensions.services.runs import MAX_RUNS
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.handlers import logged
@@ -64,3 +67,30 @@ def test_each_of_12_events_in_one_transaction_is_checked_with_its_whole_log() ->
     started = [each for each in run.executions if decode_event_payload(each.payload) is not None]
     assert sorted(each.phase(check.index).completed.result for each in started) == expected
     assert len(expected) == BURST
+
+
+@pytest.mark.parametrize("failing", [None, 0], ids=["no failure", "the first event fails"])
+def test_later_successes_do_not_hide_a_lost_event_from_the_status(failing: int | None) -> None:
+    upkeep, verdicts = Workflow("upkeep"), []
+
+    @upkeep.immediate(**QUORUM, timeout="1m")
+    async def check(ctx: Context) -> bytes:
+        if ctx.payload and int.from_bytes(ctx.event.topics[1]) == failing:
+            raise ValueError("this order cannot be checked")
+        return b"done"
+
+    async def script(run: Run) -> None:
+        ledger, admin = run.network.ledger, run.network.admin
+        terms = upkeep.on_event(POOL, PLACED), SpendingLimits(2**63, 2**63), 2**63
+        ledger.send(build_create_for_events_call(SCHEDULES, admin.address, upkeep.name, *terms), admin)
+        await asyncio.sleep(13)
+        trust_schedule(run)
+        await asyncio.sleep(50)
+        for order in range(MAX_RUNS + 3):
+            ledger.emit_log(POOL, logged(POOL, PLACED, order).topics)
+            await asyncio.sleep(12 if order else 200)
+        await asyncio.sleep(150)
+        verdicts.append(await read_verdict(run, upkeep.name))
+
+    simulate(upkeep, 0, script)
+    assert verdicts == [("healthy",) if failing is None else ("unhealthy", "quorum_not_reached")]

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 from simulation.console_visitor import open_memory_sources
@@ -38,12 +37,17 @@ def simulate_watch(
         ledger = run.network.ledger
         needs = tuple(Need(round(run.network.epoch) + at, padding) for at in due_s)
         ledger.change_state(models={TARGET: WorkQueue(needs)})
-        (schedule,) = ledger.latest_block.state.schedules
-        trust = load_contract("Deliveries").encode_call("setStarter", schedule, True)
-        ledger.send(CallContract(DELIVERIES, trust), run.network.admin)
+        trust_schedule(run)
         await script(run)
 
     return simulate(workflow, 0, deploy_and_run)
+
+
+def trust_schedule(run: Run) -> None:
+    """List the only schedule as one of the creator's starters."""
+    (schedule,) = run.network.ledger.latest_block.state.schedules
+    trust = load_contract("Deliveries").encode_call("setStarter", schedule, True)
+    run.network.ledger.send(CallContract(DELIVERIES, trust), run.network.admin)
 
 
 async def until(loop_time: float) -> None:
@@ -58,7 +62,7 @@ def change_target(run: Run, **changes: Any) -> None:
     run.network.ledger.change_state(models={TARGET: replace(target_of(run), **changes)})
 
 
-async def read_verdict(run: Run) -> tuple[str, ...]:
+async def read_verdict(run: Run, name: str = "keeper") -> tuple[str, ...]:
     """Return the service's state, followed by its problems' reason codes."""
     chain = run.node.source.chain
 
@@ -68,8 +72,11 @@ async def read_verdict(run: Run) -> tuple[str, ...]:
     async def read_presence(_version):
         return OperatorPresence(True, "")
 
-    list_schedules = partial(MemorySchedules(chain).list_served_schedules, False)
+    async def list_schedules():
+        served = MemorySchedules(chain).list_served_schedules
+        return (*await served(for_events=False), *await served(for_events=True))
+
     sources = await open_memory_sources(chain, list_schedules, read_progress)
     reader = ServiceReader(replace(sources, read_presence=read_presence))
-    health = await reader.read_health(run.network.admin.address, DeclaredService("keeper"))
+    health = await reader.read_health(run.network.admin.address, DeclaredService(name))
     return health.state.value, *(problem.reason.code for problem in health.problems)

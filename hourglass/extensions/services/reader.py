@@ -32,6 +32,7 @@ from hourglass.extensions.services.runs import (
     RunReader,
     Start,
     check_cause,
+    find_failed_events,
     find_starts,
     find_trusted_starters,
 )
@@ -139,6 +140,7 @@ class _Survey:
         chosen = {start.execution for start in self.starts[:MAX_RUNS]}
         for payload in separate_payloads(schedules, (), window.head.timestamp):
             chosen.update([start.execution for start in self.starts if start.payload == payload][:EDGE_RUNS])
+        chosen.update(start.execution for start in await find_failed_events(window, self.starts))
         runs = tuple(
             [
                 await check_cause(window, await self.runs.read(window, start))

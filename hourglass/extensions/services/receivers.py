@@ -17,7 +17,7 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
 from hourglass.extensions.services.probes import probe_delivery, probe_forwarder, probe_read
-from hourglass.extensions.services.runs import RunReader, Start, thin_out
+from hourglass.extensions.services.runs import RunReader, Start, recent_events, thin_out
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
 from hourglass.records.typed_results import decode_result, format_scaled
@@ -227,8 +227,14 @@ class ReceiverReader:
             log.topics[1]: log.block for log in logs if int.from_bytes(log.topics[2]) == receiver.phase
         }
         ordered = self._order_by_result(receiver, delivered)
+        # Nothing makes up for a lost event, so later deliveries must not hide it.
+        read = {run.state.execution_id for run in self.runs}
+        lost = (
+            start for start in self.starts if start.execution not in delivered and start.execution not in read
+        )
         groups = [
             ordered,
+            *([start] for start in await recent_events(self.window_of_source, lost)),
             *([start for start in ordered if start.payload == payload] for payload in self.payloads),
         ]
         pending = dict.fromkeys(

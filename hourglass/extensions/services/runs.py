@@ -1,8 +1,9 @@
 """Finds a service's recent executions. Anyone may start a workflow, so only the author's own executions count."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import islice
 from typing import NamedTuple
 
 from hourglass.certificate.digests import workflow_id
@@ -10,7 +11,7 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.chain.starting_event import find_starting_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.services.facts import PhaseEnd, Run
+from hourglass.extensions.services.facts import EVENT_NOTICE_S, PhaseEnd, Run
 from hourglass.extensions.services.recent_logs import MAX_LOGS
 from hourglass.extensions.services.sources import Window, fields_of
 from hourglass.monitoring.event_loop import LoopThrottle
@@ -88,6 +89,24 @@ async def find_starts(window: Window, latest: RegisteredWorkflow, starters: set[
         if not any(log.topics[1] == version.workflow_id for log in registered):
             break  # It was already the latest version when the window began.
     return sorted(starts, key=lambda start: start[:2], reverse=True)
+
+
+async def recent_events(window: Window, starts: Iterable[Start]) -> list[Start]:
+    """Return the first `MAX_RUNS` of these starts that events caused within the last day. Raises ChainError."""
+    events = islice((start for start in starts if decode_event_payload(start.payload)), MAX_RUNS)
+    return [
+        each for each in events if window.head.timestamp - await window.time_of(each.block) < EVENT_NOTICE_S
+    ]
+
+
+async def find_failed_events(window: Window, starts: Sequence[Start]) -> list[Start]:
+    """Return the recent events whose executions failed, however many have succeeded since. Raises ChainError."""
+    if len(starts) <= MAX_RUNS or not any(decode_event_payload(start.payload) for start in starts):
+        return []
+    failed = {
+        log.topics[1] for log in await window.logs(MACHINE, window.chain.state_machine, "WorkflowFailed")
+    }
+    return await recent_events(window, (start for start in starts if start.execution in failed))
 
 
 async def check_cause(window: Window, run: Run) -> Run:

@@ -64,7 +64,34 @@ def test_a_watch_is_an_exact_stream_at_a_shared_block_whose_executions_overlap()
     assert signers_vouch_for_value(phase)
     assert schedule.overlap is Overlap.START
     assert ticks.last_window_end >= schedule.interval_s + 240
-    assert find_definition_warnings(workflow, definition) == ()
+
+
+def test_only_a_handler_that_cannot_see_its_effect_gets_a_warning() -> None:
+    blind, reading = new_workflow(), new_workflow()
+    watch(TARGET.performUpkeep(b""), blind)
+
+    @reading.watch(every="1m", deliver_to=FORWARDER)
+    async def upkeep(ctx: Context) -> Call | None:
+        return None if await ctx.chain.balance(TARGET) else TARGET.performUpkeep(b"")
+
+    assert [each.rule for each in find_definition_warnings(blind, blind.compile())] == ["unconditional_call"]
+    assert find_definition_warnings(reading, reading.compile()) == ()
+
+
+@pytest.mark.parametrize(
+    "add_trigger",
+    [
+        lambda workflow: workflow.every("1h"),
+        lambda workflow: workflow.on_event(TARGET, "Paused()"),
+        lambda workflow: workflow.after("other", "phase"),
+        lambda workflow: watch(workflow=workflow, name="second", deliver_to=TARGET, restart_every="6h"),
+    ],
+)
+def test_a_second_trigger_that_would_multiply_a_watch_is_rejected(add_trigger: Any) -> None:
+    watch(workflow=(workflow := new_workflow()))
+    add_trigger(workflow)
+    with pytest.raises(DefinitionError, match="2 triggers"):
+        workflow.compile()
 
 
 def test_a_released_watch_still_sends_calls_at_its_depth() -> None:
@@ -92,6 +119,7 @@ def test_two_watches_share_one_schedule_but_not_one_forwarder() -> None:
         ({"deliver_to": [FORWARDER, Consumer(FORWARDER, chain_id=BASE)]}, "one forwarder"),
         ({"deliver_to": Consumer(FORWARDER, chain_id=BASE)}, r"chains=\[8453\]"),
         ({"every": "soon"}, "`every`"),
+        ({"every": "7d"}, "rarer call"),
     ],
 )
 def test_an_unsafe_or_invalid_option_is_rejected(options: dict[str, Any], problem: str) -> None:

@@ -13,7 +13,14 @@ from hourglass.workflow.identifiers import Address
 
 STREAM_FORWARDER, RESULT_FORWARDER = "StreamForwarder", "ResultForwarder"
 OVERHEAD_GAS = 400_000
-"""An allowance for a forwarder's own checks, the longest proof's calldata, and the 1/64 that each call retains."""
+"""An allowance for a forwarder's own checks, and the longest proof's calldata."""
+MARGIN_PERCENT = 10
+"""An allowance for the 1/64 of the gas that each nested call retains, and for an endpoint's overestimate."""
+
+
+def update_gas_limit(call_gas: int) -> int:
+    """Return the most gas that an update needs, apart from its certificate, if its calls get `call_gas`."""
+    return call_gas * (100 + MARGIN_PERCENT) // 100 + OVERHEAD_GAS
 
 
 async def read_forwarder(chain: Chain, forwarder: Address) -> FeedPrices:

@@ -37,7 +37,7 @@ from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS, read_forwarder
+from hourglass.extensions.delivery.contracts.forwarder import read_forwarder, update_gas_limit
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import (
     FORWARDING_GAS,
@@ -267,10 +267,10 @@ class StreamFeedWork(Work[TrackedFeed]):
         if (feed := tracked.consumer) is None:
             return False
         later = [
-            other.value.proof
+            (other.value.proof, other.consumer.account)
             for other in self.feeds.values()
             if other.consumer is not None
-            and other.consumer.account == feed.account
+            and (other.consumer.account == feed.account or _is_same_watch(other.value, tracked.value))
             and other.value.creator == tracked.value.creator
             and other.value.proof.version > tracked.value.proof.version
             and other.found is not None
@@ -280,7 +280,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         if not later:
             return False
         # Only the newest counts, so that a creator cannot multiply the reads by running many versions.
-        return await is_admitted(self.chain, feed.account, max(later, key=lambda proof: proof.version))
+        proof, account = max(later, key=lambda each: each[0].version)
+        return await is_admitted(self.chain, account, proof)
 
     async def _read_prices(self, tracked: TrackedFeed, feed: Address) -> FeedPrices:
         """Read the feed's prices, and its bounds and limits unless they are known."""
@@ -309,7 +310,7 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             with self._reservations.reserve(tracked.value.creator, offer, gas) as left:
                 try:
-                    min_gas = gas + FORWARDING_GAS if tracked.value.sends_calls else 0
+                    min_gas = gas * 64 // 63 + FORWARDING_GAS if tracked.value.sends_calls else 0
                     if not (refusal := await self._send_paid(tracked, feed, unpaid, left, min_gas=min_gas)):
                         return None
                 except ChainError as error:
@@ -359,7 +360,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
         # non-signers.
         certificate_gas = value.certificate_gas
-        limit = feed.gas_limit + certificate_gas + (OVERHEAD_GAS if value.sends_calls else 0)
+        limit = (update_gas_limit(feed.gas_limit) if value.sends_calls else feed.gas_limit) + certificate_gas
         wanted = limit if offer is None else offer.fitting_gas(limit)
         proof, gas = await fit_update(self.chain, self.sender, feed.account, chosen_proof(value), due, wanted)
         if gas > limit:
@@ -448,6 +449,12 @@ class StreamFeedWork(Work[TrackedFeed]):
     def count_by_state(self) -> Counter[str]:
         """Count the feeds of running streams by state."""
         return Counter(tracked.state for tracked in self.running_feeds())
+
+
+def _is_same_watch(first: ProvenStreamValue, second: ProvenStreamValue) -> bool:
+    """Return True for two versions of a `watch`. Each forwarder knows only its own actions, so only one may act."""
+    names = {(each.workflow_name, each.phase_name) for each in (first, second)}
+    return first.sends_calls and second.sends_calls and len(names) == 1
 
 
 def _decline_unpaid(tracked: TrackedFeed, refusal: str) -> Decline | None:

@@ -23,12 +23,13 @@ from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.testing.chain_under_test import MAIN_SET_ID, open_memory_chain
-from hourglass.testing.fakes.chain.forwarder_rules import build_forwarder
+from hourglass.testing.fakes.chain import forwarder_rules
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.actions import Action, encode_action
 from hourglass.workflow.aggregator_order import submission_order
-from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.definition import MAX_CONSUMER_GAS
+from hourglass.workflow.identifiers import Address, ExecutionId
 
 CREATOR, GAS_LIMIT, DELAY_S = derive_account("creator").address, 300_000, 36
 ACCOUNTS = {account.address: account for account in map(derive_account, ("first", "second"))}
@@ -58,12 +59,18 @@ class Scene:
 
     ledger: Ledger
     epoch: int
+    gas_limit: int = GAS_LIMIT
+    new_forwarders: dict[int, Address] = field(default_factory=dict)
+    """The versions that act through another forwarder."""
     works: list[StreamFeedWork] = field(default_factory=list)
     final_reports: list[tuple[str, str]] = field(default_factory=list)
 
+    def forwarder_of(self, version: int) -> Address:
+        return self.new_forwarders.get(version, FORWARDER)
+
     def add_aggregator(self, address, is_allowlisted: bool) -> None:
-        async def consumer_of(*_: object) -> Consumer:
-            return Consumer(FORWARDER, GAS_LIMIT)
+        async def consumer_of(workflow: bytes, _phase: int) -> Consumer:
+            return Consumer(self.forwarder_of(int.from_bytes(workflow)), self.gas_limit)
 
         chain = DistantChain(self.ledger, epoch=self.epoch, latency_s=0.05)
         work = StreamFeedWork(
@@ -93,7 +100,8 @@ class Scene:
         *_, read = (block for block in blocks if block.header.timestamp <= self.epoch + max(0, at - delay_s))
         data, state = queue_in(read.state).due_call(read.header.timestamp), read.state
         calls = (Call(TARGET, data),) if data else ()
-        action = encode_action(Action(calls, FORWARDER, read.header.number, read.header.hash, GAS_LIMIT))
+        forwarder = self.forwarder_of(version)
+        action = encode_action(Action(calls, forwarder, read.header.number, read.header.hash, self.gas_limit))
         terms = state.forwarders[FORWARDER].source, state.tables[MAIN_SET_ID][-1], definition_of(version)
         proof = prove_tick(*terms, self.epoch + at, action, version=version, number=execution[0])
         value = ProvenStreamValue(execution, "serve", proof, CREATOR, 12, None, sends_calls=True)
@@ -140,7 +148,9 @@ def play(due_s: list[int], story: Callable[[Scene], Awaitable[None]], is_allowli
         async with open_memory_chain() as world, asyncio.TaskGroup() as group:
             ledger = world.chain.ledger
             ledger.auto_mine, scene = False, Scene(ledger, ledger.head.timestamp)
-            forwarder = build_forwarder(ledger.home, CREATOR, watch_workflow().definition, 0, 0)
+            forwarder = forwarder_rules.build_forwarder(
+                ledger.home, CREATOR, watch_workflow().definition, 0, 0
+            )
             queue = WorkQueue(tuple(Need(scene.epoch + at) for at in due_s))
             ledger.change_state(forwarders={FORWARDER: forwarder}, models={TARGET: queue})
             scene.change_forwarder(
@@ -275,6 +285,35 @@ def test_of_two_versions_only_the_latest_trusted_one_acts(trusted: tuple[int, ..
 
     scene = play([24, 120], story)
     assert (scene.sent, scene.served) == ([(72, sender), (168, sender)], [0, 1])
+
+
+def test_an_old_version_stops_acting_once_a_new_one_acts_through_another_forwarder() -> None:
+    """Neither forwarder knows of the other's action, so both would serve the same need."""
+
+    async def story(scene: Scene) -> None:
+        scene.new_forwarders[2] = address = Address(b"\xc6" * 20)
+        old = scene.ledger.latest_block.state.forwarders[FORWARDER]
+        new = replace(old, definitions=frozenset({definition_of(2)}))
+        scene.ledger.change_state(forwarders={FORWARDER: old, address: new})
+        for at in range(12, 240, 12):
+            await scene.tick(at)
+            await scene.tick(at + 5, version=2, execution=LED_BY_BACKUP)
+
+    scene = play([24, 120], story)
+    assert (scene.sent, scene.served) == ([(72, BACKUP), (168, BACKUP)], [0, 1])
+
+
+def test_a_call_with_the_highest_gas_limit_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Geth's estimate may be 1.5% too high."""
+    monkeypatch.setattr(
+        forwarder_rules, "CHECKS_GAS", forwarder_rules.CHECKS_GAS + MAX_CONSUMER_GAS * 15 // 1000
+    )
+
+    async def story(scene: Scene) -> None:
+        scene.gas_limit = MAX_CONSUMER_GAS
+        await scene.ticks(12, 120)
+
+    assert play([24], story).sent == [(72, LEADER)]
 
 
 def test_without_a_deposit_nothing_is_sent_until_the_creator_funds_one() -> None:
