@@ -128,7 +128,7 @@ def test_a_view_that_fails_in_a_batch_is_read_alone(view: dict[str, Any]) -> Non
 @pytest.mark.timeout(1_800)
 async def test_500_monitors_on_the_contracts_would_take_at_most_300_requests_a_day_each() -> None:
     few, many = await monitor_requests.measure([1, 21], hours=1)
-    assert (many["running"], many["transactions"]) == (21, 21)
+    assert (many["running"], many["transactions"]) == (21, 0), "a stream's result settles its ticks"
     added = (many["requests_a_day"] - few["requests_a_day"]) / 20
     # Both runs fit into one page of schedules, which takes four requests, and into one batch of views.
     pages = 4 * 86_400 / LIST_REFRESH_S / PAGE_SIZE + 2 * 86_400 / CHECK_INTERVAL_S / MAX_VIEWS
