@@ -5,6 +5,7 @@ yet, the read waits. If the endpoint has pruned the block's state, the read fail
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -13,8 +14,8 @@ from typing import TypeVar
 from agent.read_limits import (
     MAX_BLOCKS,
     MAX_BYTES,
-    MAX_LOOK_BACK_S,
     ReadBudget,
+    require_recent_events,
     require_recent_state,
     unknown_transaction_error,
 )
@@ -23,7 +24,6 @@ from hourglass.chain.block_time import first_block_since, require_block
 from hourglass.chain.call_batches import CallOutcome
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG
-from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.handler_reads import to_seen_event
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import ChainError, RevertedError
@@ -52,8 +52,6 @@ STATE_RETENTION_BLOCKS = 100
 """Number of recent blocks whose state an endpoint is expected to have. Most nodes keep 128. If a read of an older block
 is rejected, the agent assumes that the endpoint has pruned the state.
 """
-CALL_FAILURES = frozenset({Reason.ENDPOINT_REFUSED, Reason.ENDPOINTS_DISAGREE})
-"""The failures that one call can cause, as by using up its gas. Any other failure ends the calls that came with it."""
 
 T = TypeVar("T")
 
@@ -74,6 +72,9 @@ class ChainReads:
     _header: Block | None = None
     _semaphore: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_CONCURRENT_READS))
     _earlier: dict[BlockNumber, "_EarlierReads"] = field(default_factory=dict)
+    _undecided: Counter[tuple[Address, bytes]] = field(default_factory=Counter)
+    """The calls that `call_many` has counted and left to `call`."""
+    _endpoint_has_block: bool = False
 
     async def pinned_block(self) -> Block:
         """Wait for the pinned block, with the retries of any read, and return its header. This counts as no read."""
@@ -85,8 +86,8 @@ class ChainReads:
 
     async def at(self, block: BlockNumber) -> "ChainReads":
         """Return the reads of a recent ancestor of the pinned block. The first use of a block counts as a read."""
+        self.budget.count_earlier_block(id(self), block)
         if block not in self._earlier:
-            self.budget.count_read()
             self._earlier[block] = _EarlierReads(
                 self.point, self.until, self.budget, _semaphore=self._semaphore, latest=self, number=block
             )
@@ -101,44 +102,26 @@ class ChainReads:
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
-        # Count the calldata first, so that a handler cannot send the endpoint more than the limit.
-        self.budget.count_calls([(to, data)])
-        return await self._call_alone(to, data)
+        if self._undecided[to, data]:
+            self._undecided[to, data] -= 1
+        else:
+            # Count the calldata first, so that a handler cannot send the endpoint more than the limit.
+            self.budget.count_calls([(to, data)])
+        result = await self._read_uncounted(partial(self.point.chain.call_at_block, to, data))
+        self.budget.count_bytes(len(result))
+        return result
 
     async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
-        """Make the calls in batches. A call whose result a batch cannot establish is made alone."""
+        """Make the calls in batches. A call whose result a batch cannot establish is left to `call`."""
         self.budget.count_calls(calls)
         outcomes: list[CallOutcome | None] = []
         while len(rest := calls[len(outcomes) :]) >= MIN_BATCH_CALLS:
             found = await self._read_uncounted(partial(self.point.chain.call_batch, rest))
             self.budget.count_bytes(sum(len(outcome.data) for outcome in found if outcome is not None))
             outcomes += found
-        results: dict[int, CallResult] = {
-            position: ContractError(describe_revert(outcome.data), data=outcome.data)
-            if outcome.has_reverted
-            else outcome.data
-            for position, outcome in enumerate(outcomes)
-            if outcome is not None
-        }
-        alone = [position for position in reversed(range(len(calls))) if position not in results]
-
-        async def call_remaining() -> None:
-            while alone:
-                position = alone.pop()
-                try:
-                    results[position] = await self._call_alone(*calls[position])
-                except (ContractError, ChainReadError) as error:
-                    if isinstance(error, ChainReadError) and error.reason not in CALL_FAILURES:
-                        raise
-                    results[position] = error
-
-        await gather_or_cancel(call_remaining() for _ in alone[:MAX_CONCURRENT_READS])
-        return [results[position] for position in range(len(calls))]
-
-    async def _call_alone(self, to: Address, data: bytes) -> bytes:
-        result = await self._read_uncounted(partial(self.point.chain.call_at_block, to, data))
-        self.budget.count_bytes(len(result))
-        return result
+        outcomes += [None] * len(rest)
+        self._undecided.update(call for call, outcome in zip(calls, outcomes, strict=True) if outcome is None)
+        return list(map(_to_call_result, outcomes))
 
     async def balance(self, account: Address) -> int:
         """Return the account's balance in wei at the pinned block."""
@@ -165,6 +148,7 @@ class ChainReads:
         return found
 
     async def _fetch_transaction(self, tx_hash: TxHash, last: Block) -> Transaction:
+        await self._require_caught_up(last)
         found = await self.point.chain.mined_transaction(tx_hash)
         if found is None or found.block > last.number:
             await self._require_canonical(last)
@@ -196,21 +180,21 @@ class ChainReads:
     ) -> list[ChainLog]:
         end = last.number if fixed_end is None else min(fixed_end, last.number)
         first = BlockNumber(max(0, end - blocks + 1))
+        await self._require_caught_up(last)
         if fixed_end is None and blocks > MAX_BLOCKS:
             age_s = last.timestamp - (await require_block(self.point.chain, first)).timestamp
-            if blocks > last.number + 1 or age_s > MAX_LOOK_BACK_S:
-                limits = f"{MAX_BLOCKS} blocks or {MAX_LOOK_BACK_S} s, whichever is more"
-                raise ChainReadError(
-                    Reason.TOO_MANY_READS,
-                    f"The handler requested events from {blocks} blocks; the limit is {limits}.",
-                )
+            require_recent_events(blocks, age_s, last.number)
         read = partial(self.point.chain.logs_matching, emitters, topics)
         found: list[ChainLog] = []
-        async for _, logs in read_in_ranges(read, first, end, size=sparse_search_range_size()):
-            self.budget.count_logs(logs)
-            found += logs
-        # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.
-        await self._require_canonical(last)
+        try:
+            async for _, logs in read_in_ranges(read, first, end, size=sparse_search_range_size()):
+                self.budget.count_logs(logs)
+                found += logs
+            # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.
+            await self._require_canonical(last)
+        except ChainError:
+            self.budget.refund_logs(found)
+            raise
         return found
 
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
@@ -258,10 +242,9 @@ class ChainReads:
             found = self.point.known_header
             if found is None or (found.number, found.timestamp) != (at.block, at.time):
                 found = await chain.block(at.block)
+                self._endpoint_has_block = found is not None
             if found is None:
-                raise ChainError(
-                    Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {at.block} yet."
-                )
+                raise _lag_error(at.block)
             if found.timestamp != at.time:
                 raise _block_replaced_error(at.block)
             if confirmations and await chain.block(BlockNumber(at.block + confirmations)) is None:
@@ -288,10 +271,21 @@ class ChainReads:
             raise _block_replaced_error(last.number)
         return found
 
+    async def _require_caught_up(self, block: Block) -> None:
+        """Check that the endpoint has the block, before a request that a lagging node would answer with nothing.
+
+        A check after the request is not enough, because the node may catch up in between.
+        """
+        if not self._endpoint_has_block:
+            await self._require_canonical(block)
+
     async def _require_canonical(self, block: Block) -> None:
-        """Raise ChainReadError if a reorg has replaced the block."""
+        """Raise ChainError(ENDPOINT_LAGS) if the endpoint lacks the block, and ChainReadError after a reorg."""
         found = await self.point.chain.block(block.number)
-        if found is not None and found.hash != block.hash:
+        self._endpoint_has_block = found is not None
+        if found is None:
+            raise _lag_error(block.number)
+        if found.hash != block.hash:
             raise _block_replaced_error(block.number)
 
     async def _require_state_available(self, failed: ChainError) -> None:
@@ -326,6 +320,20 @@ class _EarlierReads(ChainReads):
             require_recent_state(last.number - found.number, last.timestamp - found.timestamp)
             return self._pin(found)
         return self._header
+
+
+def _to_call_result(outcome: CallOutcome | None) -> CallResult:
+    if outcome is None:
+        return None
+    return (
+        ContractError(describe_revert(outcome.data), data=outcome.data)
+        if outcome.has_reverted
+        else outcome.data
+    )
+
+
+def _lag_error(number: BlockNumber) -> ChainError:
+    return ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {number} yet.")
 
 
 def _block_replaced_error(number: BlockNumber) -> ChainReadError:

@@ -1,7 +1,7 @@
 """The limits on one handler call's chain reads. They are the same on every operator, and in tests."""
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass, field
 
 from hourglass.chain.port import ChainLog
 from hourglass.reasons import Reason
@@ -29,6 +29,7 @@ class ReadBudget:
     reads: int = 0
     bytes_read: int = 0
     calls: int = 0
+    earlier_blocks: set[tuple[Hashable, int]] = field(default_factory=set)
 
     def count_calls(self, calls: Sequence[tuple[Address, bytes]]) -> None:
         """Count contract calls and their calldata."""
@@ -39,6 +40,12 @@ class ReadBudget:
                 f"The handler exceeded the limit of {MAX_CALLS} contract calls per call.",
             )
         self.count_bytes(sum(len(data) for _, data in calls))
+
+    def count_earlier_block(self, chain: Hashable, block: int) -> None:
+        """Count the first use of a chain's earlier block as a read."""
+        if (chain, block) not in self.earlier_blocks:
+            self.count_read()
+            self.earlier_blocks.add((chain, block))
 
     def count_fixed_range(self, blocks: int) -> None:
         """Count the further reads of a search from a fixed block: one for every `MAX_BLOCKS` after the first."""
@@ -64,7 +71,11 @@ class ReadBudget:
 
     def count_logs(self, logs: Iterable[ChainLog | SeenEvent]) -> None:
         """Count the data and topics of logs."""
-        self.count_bytes(sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs))
+        self.count_bytes(_size_of(logs))
+
+    def refund_logs(self, logs: Iterable[ChainLog]) -> None:
+        """Take back the logs of a search that will be retried, so that an endpoint's failures do not move the limit."""
+        self.bytes_read -= _size_of(logs)
 
     def require_within_byte_limit(self) -> None:
         """Check the bytes that were counted so far."""
@@ -73,6 +84,20 @@ class ReadBudget:
                 Reason.TOO_MANY_READS,
                 f"The handler exceeded the limit of {MAX_BYTES} bytes of chain reads per call.",
             )
+
+
+def _size_of(logs: Iterable[ChainLog | SeenEvent]) -> int:
+    return sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs)
+
+
+def require_recent_events(blocks: int, age_s: int, last: int) -> None:
+    """Raise ChainReadError if a search of the blocks that end with `last` reaches too far back."""
+    if blocks > MAX_BLOCKS and (blocks > last + 1 or age_s > MAX_LOOK_BACK_S):
+        raise ChainReadError(
+            Reason.TOO_MANY_READS,
+            f"The handler requested events from {blocks} blocks; the limit is {MAX_BLOCKS} blocks or "
+            f"{MAX_LOOK_BACK_S} s, whichever is more.",
+        )
 
 
 def require_recent_state(blocks_ago: int, seconds_ago: int) -> None:

@@ -17,8 +17,7 @@ from hourglass.runtime.remote_reads import is_block_choice
 
 Service = Callable[[Any], Awaitable[Message]]
 """A function that answers one call from a handler to the agent. The argument is untrusted msgpack data. An answer that
-contains a `reason` code reports a failure. The handler may then fail with that same code. An answer to several
-requests lists the codes in `reasons`.
+contains a `reason` code reports a failure. The handler may then fail with that same code.
 """
 MAX_CONCURRENT_CALLS = 64
 """Maximum number of concurrent calls to one service. Further calls wait. The limit applies to each unsandboxed process,
@@ -116,9 +115,8 @@ class CallServer:
             if _has_large_body(answer) and unread.locked():
                 detail = f"{MAX_UNREAD_BODIES} large responses are waiting for the handlers to read them."
                 answer = _failure(Reason.HTTP_FAILED, detail)
-            for code in answer.get("reasons") or [answer.get("reason", "")]:
-                if (reason := reason_by_code(code)) is not None:
-                    calls.reasons |= {reason}
+            if (reason := reason_by_code(answer.get("reason", ""))) is not None:
+                calls.reasons |= {reason}
             # Keep the slot meanwhile, so that answers cannot pile up for a process that does not read them.
             async with unread if _has_large_body(answer) else nullcontext():
                 await self.wait_until_writable()

@@ -271,11 +271,9 @@ def _require_reducible(phase: Phase[Any], encoded: bytes) -> None:
 
 def _reraise_failed_chain_read(context: Context) -> None:
     """Re-raise a chain read error that the handler caught. Otherwise this operator could compute a different result."""
-    if isinstance(context, SpeculativeContext):
-        if context.denied_reads:
-            raise context.denied_reads[0]
-    elif context.reader is not None and context.reader.failures:
-        raise context.reader.failures[0]
+    denied = context.denied_reads if isinstance(context, SpeculativeContext) else []
+    if failures := denied or context._failed_reads:
+        raise failures[0]
 
 
 async def perform_task(workflow: Workflow, request: Message) -> bytes:

@@ -20,7 +20,7 @@ from hourglass.chain.evm_code import loop, op, push, when
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.view_batches import ViewCall
 from hourglass.common.keccak import keccak
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRESS, Address
 
 CONTROL_ADDRESS = Address(keccak(b"Hourglass call batch")[-ADDRESS_BYTES:])
 """The program's address in the control run. Nobody can deploy a contract there."""
@@ -130,16 +130,25 @@ def encode_calls(calls: Sequence[ViewCall]) -> tuple[bytes, int]:
     return bytes(encoded), count
 
 
-def agreed_outcomes(count: int, sender_run: bytes, control_run: bytes) -> list[CallOutcome | None]:
-    """Return the outcomes of the leading calls that both runs made, with None for a call that must be made alone.
+def select_for_sender_run(calls: Sequence[ViewCall], control: Sequence[CallOutcome | None]) -> list[int]:
+    """Return the positions of the calls that the sender run can confirm.
 
-    Raises ValueError if an output is malformed.
+    Any other call could only use up that run's gas. At the zero address, a call would find the program itself.
     """
-    pairs = zip(_decode_records(count, sender_run), _decode_records(count, control_run), strict=False)
-    return [outcome if outcome == control else None for outcome, control in pairs]
+    return [at for at, outcome in enumerate(control) if outcome is not None and calls[at][0] != ZERO_ADDRESS]
 
 
-def _decode_records(count: int, output: bytes) -> list[CallOutcome | None]:
+def agreed_outcomes(
+    control: Sequence[CallOutcome | None], selected: Sequence[int], sender: Sequence[CallOutcome | None]
+) -> list[CallOutcome | None]:
+    """Return the outcomes of the leading calls that both runs reached, with None for a call that must be made alone."""
+    confirmed = {at for at, outcome in zip(selected, sender, strict=False) if outcome == control[at]}
+    end = selected[len(sender)] if len(sender) < len(selected) else len(control)
+    return [control[at] if at in confirmed else None for at in range(end)]
+
+
+def decode_records(count: int, output: bytes) -> list[CallOutcome | None]:
+    """Decode a run's output for at most `count` calls. Raises ValueError if it is malformed."""
     outcomes: list[CallOutcome | None] = []
     end = 0
     while end < len(output):

@@ -1,8 +1,8 @@
 """Makes the RPC requests that only handlers need: batched calls, accounts and transactions."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Any
 
 from hourglass.chain import call_batches, decoding
@@ -11,6 +11,7 @@ from hourglass.chain.endpoints.provider_errors import is_missing_block_error
 from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.view_batches import ViewCall
 from hourglass.chain.view_calls import ContractCalls, block_hash_param, parse_hex_bytes, parse_hex_quantity
@@ -19,38 +20,61 @@ from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import SeenEvent, Transaction
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, TxHash
 
+LOW_GAS_MEMORY_S = 600
+"""How long batches ask for only `GAS_CAP` after the endpoint has failed on more."""
 
-@dataclass(frozen=True, slots=True)
+
+@dataclass(slots=True)
 class HandlerReads:
     """Implements the part of `ChainState` that nodes do not use themselves."""
 
     calls: ContractCalls
+    _low_gas_until: float = -inf
 
     async def call_batch(self, calls: Sequence[ViewCall], block: Block) -> list[CallOutcome | None]:
         """Make the leading calls at exactly this block, as `ChainState.call_batch` describes."""
-        encoded, count = call_batches.encode_calls(calls)
+        _, count = call_batches.encode_calls(calls)
         if count == 0:
             return [None]
+        calls = calls[:count]
         # Most endpoints lower the gas to their cap, but some reject it. With different caps, the endpoints of a quorum
-        # also stop after different calls. A gateway may fail on a request that is large or slow.
-        for gas in (MAX_SIMULATION_GAS, GAS_CAP):
-            try:
-                runs = await gather_or_cancel(
-                    (self._run_as_sender(encoded, gas, block), self._run_as_control(encoded, gas, block))
-                )
-            except RpcRefusedError as error:
-                if is_missing_block_error(str(error)):
-                    raise self.calls.translate_error("eth_call", error) from error
-                continue
-            except ChainError as error:
-                if error.reason not in (Reason.ENDPOINTS_DISAGREE, Reason.CHAIN_UNREACHABLE):
-                    raise
-                continue
-            with suppress(ValueError):
-                if outcomes := call_batches.agreed_outcomes(count, *runs):
-                    return outcomes
-            break
-        return [None] * count
+        # also stop after different calls.
+        if loop_time() >= self._low_gas_until:
+            if outcomes := await self._try_batch(calls, MAX_SIMULATION_GAS, block):
+                return outcomes
+            if outcomes := await self._try_batch(calls, GAS_CAP, block):
+                self._low_gas_until = loop_time() + LOW_GAS_MEMORY_S
+                return outcomes
+        elif outcomes := await self._try_batch(calls, GAS_CAP, block):
+            return outcomes
+        # In an outage this plain call raises, and the caller retries the batch. Single calls would drain the creator's
+        # budget, so they are only for an endpoint that fails on a batch just after it has served a call.
+        await self.calls.call_at_block(call_batches.CONTROL_ADDRESS, b"", block)
+        return await self._try_batch(calls, GAS_CAP, block) or [None] * count
+
+    async def _try_batch(self, calls: Sequence[ViewCall], gas: int, block: Block) -> list[CallOutcome | None]:
+        """Return no outcomes if a request fails. A gateway may fail on one that is large or slow."""
+        try:
+            return await self._run_batch(calls, gas, block) or [None] * len(calls)
+        except RpcRefusedError as error:
+            if is_missing_block_error(str(error)):
+                raise self.calls.translate_error("eth_call", error) from error
+        except ChainError as error:
+            if error.reason not in (Reason.ENDPOINTS_DISAGREE, Reason.CHAIN_UNREACHABLE):
+                raise
+        except ValueError:
+            return [None] * len(calls)
+        return []
+
+    async def _run_batch(self, calls: Sequence[ViewCall], gas: int, block: Block) -> list[CallOutcome | None]:
+        # The control run comes first, because a call that burns all its gas costs least there.
+        encoded, _ = call_batches.encode_calls(calls)
+        control = call_batches.decode_records(len(calls), await self._run_as_control(encoded, gas, block))
+        if not (selected := call_batches.select_for_sender_run(calls, control)):
+            return [None] * len(control)
+        encoded, _ = call_batches.encode_calls([calls[at] for at in selected])
+        sender = call_batches.decode_records(len(selected), await self._run_as_sender(encoded, gas, block))
+        return call_batches.agreed_outcomes(control, selected, sender)
 
     async def _run_as_sender(self, encoded: bytes, gas: int, block: Block) -> bytes:
         call = {"to": str(ZERO_ADDRESS), "data": "0x" + encoded.hex(), "gas": hex(gas)}

@@ -1,7 +1,7 @@
 """Makes read-only contract calls, and converts RPC responses and errors to this package's types."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from hourglass.chain import decoding
@@ -17,6 +17,7 @@ from hourglass.chain.endpoints.provider_errors import (
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError, isolated
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.error_notices import with_notice
+from hourglass.chain.evm_code import op
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.other_errors import decode_external_error
 from hourglass.chain.port import Block
@@ -35,6 +36,9 @@ UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPh
 """The state machine's errors for unknown IDs. They are treated as "not found" and not as failures."""
 UNNAMED_ERROR = "unknown"
 """The error name used for a revert without a known custom error, as when calling a function that does not exist."""
+GAS_PROBE = op("mstore", 0, op("gas")) + op("return", 0, 32)
+"""Creation code that returns the gas with which it starts."""
+LOW_PROBE_GAS = GAS_CAP // 8
 
 
 @dataclass
@@ -45,10 +49,43 @@ class ContractCalls:
     chain_id: ChainId
     state_machine: Address
     machine: Contract
+    _full_probe_gas: int | None = field(default=None, init=False, repr=False, compare=False)
+    """What `GAS_PROBE` returns if the endpoint provides all of `GAS_CAP`."""
 
     async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Call a contract at exactly this block (EIP-1898) and return its return data."""
-        return await self._call_contract(to, data, block_hash_param(block))
+        """Call a contract at exactly this block (EIP-1898) and return its return data.
+
+        A call that uses up all of `GAS_CAP` counts as a revert without data. It gets the same error as an invalid
+        instruction, because clients differ in which of the two they report.
+        """
+        try:
+            return await self._call_contract(to, data, block_hash_param(block))
+        except ChainError as error:
+            if isinstance(error, RevertedError) or not _is_out_of_gas(error):
+                raise
+            if not await self._provides_full_gas(block):
+                error.detail += f" (the endpoint must allow `eth_call` {GAS_CAP:,} gas)"
+                raise
+            raise _reverted_error(b"") from error
+
+    async def _provides_full_gas(self, block: Block) -> bool:
+        """Return True if the endpoint runs a call with all of `GAS_CAP`. Endpoints lower the gas to their cap silently.
+
+        The cap is measured every time, because the connection may have failed over to another endpoint.
+        """
+
+        async def probe(gas: int) -> int:
+            call = {"data": "0x" + GAS_PROBE.hex(), "gas": hex(gas)}
+            response = await isolated(self.rpc).request("eth_call", call, block_hash_param(block))
+            return self.decode(parse_hex_quantity, response)
+
+        try:
+            if (found := await probe(GAS_CAP)) != self._full_probe_gas:
+                # The intrinsic gas depends on the chain and the fork, and cancels out in the difference.
+                self._full_probe_gas = await probe(LOW_PROBE_GAS) + GAS_CAP - LOW_PROBE_GAS
+        except RpcRefusedError:
+            return False
+        return found == self._full_probe_gas
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the latest block and return its return data."""
@@ -70,11 +107,7 @@ class ContractCalls:
             response = await isolated(self.rpc).request("eth_call", transaction, block)
         except RpcRefusedError as error:
             if error.is_revert:
-                from hourglass.workflow.abi_signatures import describe_revert
-
-                # Derive the message from the revert data, because the endpoint's own text differs between clients.
-                revert_text = describe_revert(error.data)
-                raise RevertedError(Reason.CALL_REFUSED, UNNAMED_ERROR, revert_text, error.data) from error
+                raise _reverted_error(error.data) from error
             raise self.translate_error("eth_call", error) from error
         return self.decode(parse_hex_bytes, response)
 
@@ -109,7 +142,7 @@ class ContractCalls:
             return None
         except ChainError as error:
             # A contract without this function may use up all gas.
-            if any(fragment in error.detail.lower() for fragment in OUT_OF_GAS):
+            if _is_out_of_gas(error):
                 return None
             raise
         return BlockNumber(since)
@@ -243,6 +276,17 @@ class ContractCalls:
             mempool_rejection_reason(str(error)) if method.startswith("eth_send") else Reason.ENDPOINT_REFUSED
         )
         return ChainError(reason, f"{mask_url(self.rpc.url)} on {method}: {error}")
+
+
+def _is_out_of_gas(error: ChainError) -> bool:
+    return any(fragment in error.detail.lower() for fragment in OUT_OF_GAS)
+
+
+def _reverted_error(data: bytes) -> RevertedError:
+    from hourglass.workflow.abi_signatures import describe_revert
+
+    # Derive the message from the revert data, because the endpoint's own text differs between clients.
+    return RevertedError(Reason.CALL_REFUSED, UNNAMED_ERROR, describe_revert(data), data)
 
 
 def block_hash_param(block: Block) -> dict[str, Any]:

@@ -4,6 +4,7 @@
 with `"on", chain_id` and then with `"at", block`. Both sides run the same version, so the format is not stable.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import astuple, dataclass, field
 from functools import partial
@@ -33,6 +34,8 @@ MAX_TOPICS = 4
 """The most topics that an EVM log can have."""
 MAX_GROUP_CALLS, MAX_GROUPED_CALLDATA_BYTES = 1_000, 4_000
 """These limits keep a group within one message to the agent, which has at most 1,024 items per list and 4 MiB."""
+MAX_OPEN_SINGLE_CALLS = 32
+"""The agent limits a process's open messages, and an endpoint that cannot batch leaves every call to be made alone."""
 Response = dict[str, Any]
 ChainReadTransport = Callable[[list[Any]], Awaitable[Response]]
 
@@ -44,7 +47,10 @@ class RemoteChainSource:
     send_request: ChainReadTransport
     chain_prefix: tuple[Any, ...] = ()
     block_prefix: tuple[Any, ...] = ()
-    _calls: RequestQueue[tuple[Address, bytes], CallResult | None] = field(init=False)
+    _calls: RequestQueue[tuple[Address, bytes], CallResult] = field(init=False)
+    _single_calls: asyncio.Semaphore = field(
+        default_factory=partial(asyncio.Semaphore, MAX_OPEN_SINGLE_CALLS)
+    )
     _openings: dict[int, RequestQueue[None, ChainReader]] = field(default_factory=dict)
     _chains: dict[int, ChainReader] = field(default_factory=dict)
     _earlier: dict[int, "RemoteChainSource"] = field(default_factory=dict)
@@ -75,16 +81,20 @@ class RemoteChainSource:
         result = await self._calls.submit((to, data)) if len(data) <= MAX_GROUPED_CALLDATA_BYTES else None
         if isinstance(result, Exception):
             raise result
-        return bytes(await self._request("call", bytes(to), data)) if result is None else result
+        if result is not None:
+            return result
+        # Each such call has its own message, so that a slow one delays no other.
+        async with self._single_calls:
+            return bytes(await self._request("call", bytes(to), data))
 
-    async def _call_group(self, calls: Sequence[tuple[Address, bytes]]) -> Sequence[CallResult | None]:
+    async def _call_group(self, calls: Sequence[tuple[Address, bytes]]) -> Sequence[CallResult]:
         """Return None for each of a few calls. They are made separately, so that none waits for another."""
         return [None] * len(calls) if len(calls) < MIN_BATCH_CALLS else await self.call_many(calls)
 
     async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
         """Forward contract calls to the agent in one request."""
         results = await self._request("calls", [bytes(to) + data for to, data in calls])
-        return [result if isinstance(result, bytes) else _unpack_error(result) for result in results]
+        return [_unpack_revert(result) if isinstance(result, dict) else result for result in results]
 
     async def header(self, number: BlockNumber | None = None) -> BlockHeader:
         """Request a block's header from the agent."""
@@ -158,10 +168,8 @@ async def serve_chain_read(
                 results = await source.call_many(
                     [(Address(call[:ADDRESS_BYTES]), call[ADDRESS_BYTES:]) for call in calls]
                 )
-                packed = [result if isinstance(result, bytes) else pack_error(result) for result in results]
-                # The agent lets a handler fail only with a reason that it has sent.
-                reasons = {result.reason.code for result in results if isinstance(result, ChainReadError)}
-                return {"value": packed, "reasons": sorted(reasons)}
+                packed = [pack_error(each) if isinstance(each, ContractError) else each for each in results]
+                return {"value": packed}
         return {"value": await _perform_read(source, request)}
     except (ContractError, ChainReadError) as error:
         return pack_error(error)
@@ -229,10 +237,14 @@ def _is_log_filter(emitters: list[Any], topics: list[Any]) -> bool:
     )
 
 
+def _unpack_revert(response: Response) -> ContractError:
+    return ContractError(response["refused"], data=response["data"])
+
+
 def _unpack_error(response: Response) -> ContractError | ChainReadError:
     match response:
-        case {"refused": str(detail), "data": bytes(data)}:
-            return ContractError(detail, data=data)
+        case {"refused": str(), "data": bytes()}:
+            return _unpack_revert(response)
         case {"reason": str(code), "detail": str(detail)}:
             return ChainReadError(reason_by_code(code) or Reason.HANDLER_FAILED, detail)
         case _:

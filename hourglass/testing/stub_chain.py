@@ -3,7 +3,12 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from agent.read_limits import ReadBudget, require_recent_state, unknown_transaction_error
+from agent.read_limits import (
+    ReadBudget,
+    require_recent_events,
+    require_recent_state,
+    unknown_transaction_error,
+)
 from hourglass.common.keccak import keccak
 from hourglass.testing.contract_answers import StubContract
 from hourglass.testing.fakes.chain.mock_state import find_mock_transaction, mock_account
@@ -36,7 +41,7 @@ class StubChain:
 
     async def at(self, block: BlockNumber) -> "StubChain":
         """Return the source of an earlier block."""
-        self.budget.count_read()
+        self.budget.count_earlier_block(id(self.contracts), block)
         blocks_ago = self.blocks_ago + self.block - block
         require_recent_state(blocks_ago, blocks_ago * BLOCK_S)
         return replace(self, block=block, time=self._header(block).time, blocks_ago=blocks_ago)
@@ -50,7 +55,11 @@ class StubChain:
     async def call(self, to: Address, data: bytes) -> bytes:
         """Return the contract's return data, which is empty if there is no contract."""
         self.budget.count_calls([(to, data)])
-        result = mock_account(self.contracts, to, self.block).call(data)
+        try:
+            result = mock_account(self.contracts, to, self.block).call(data)
+        except ContractError as error:
+            self.budget.count_bytes(len(error.data))
+            raise
         self.budget.count_bytes(len(result))
         return result
 
@@ -101,7 +110,9 @@ class StubChain:
     ) -> tuple[SeenEvent, ...]:
         """Return the mock events that match, oldest first."""
         self.budget.count_read()
-        if last is not None:
+        if last is None:
+            require_recent_events(blocks, (blocks - 1) * BLOCK_S, self.block)
+        else:
             self.budget.count_fixed_range(blocks)
         end, own = self.block if last is None else last, BlockNumber(self.block + self.blocks_ago)
         found = [

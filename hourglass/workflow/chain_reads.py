@@ -137,7 +137,7 @@ T = TypeVar("T")
 
 
 class ContractError(Exception):
-    """A contract call reverted or returned unexpected data, or there is no contract at the address.
+    """A contract call reverted, used up its gas or returned unexpected data, or there is no contract at the address.
 
     The outcome is the same for every operator that reads the same block, so a handler may catch this error and
     continue.
@@ -160,8 +160,8 @@ class ChainReadError(HandlerError):
     """
 
 
-CallResult = bytes | ContractError | ChainReadError
-"""A call's return data, or the error that the call alone would raise."""
+CallResult = bytes | ContractError | None
+"""A batched call's return data, the error that it would raise alone, or None if it must be made alone."""
 
 
 class ChainSource(Protocol):
@@ -172,7 +172,10 @@ class ChainSource(Protocol):
         ...
 
     async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
-        """Make several calls, each with the result of `call`. Raises an error that applies to all of them."""
+        """Make several calls, each with the result of `call`, or None for a call that is left to `call`.
+
+        Raises an error that applies to all of them.
+        """
         ...
 
     async def at(self, block: BlockNumber) -> "ChainSource":

@@ -134,9 +134,13 @@ class Context(HttpAccess):
     http_session: HttpSession | None = field(default=None, repr=False, compare=False)
     """The session that provides the `ctx.http` client, or None if HTTP is unavailable."""
     _event_position: EventPosition | None = field(default=None, repr=False, kw_only=True)
+    _failed_reads: list[ChainReadError] = field(default_factory=list, repr=False, compare=False, kw_only=True)
+    """The errors of all failed reads. With a reader, this is the reader's list."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "operator", make_comparable(self.operator))
+        if self.reader is not None:
+            object.__setattr__(self, "_failed_reads", self.reader.failures)
 
     @property
     def event(self) -> StartingEvent:
@@ -150,7 +154,7 @@ class Context(HttpAccess):
         event = decode_event_payload(self.payload)
         if event is None:
             raise LookupError("this execution was not started by an event")
-        return replace(event, _position=self._event_position)
+        return replace(event, _position=self._event_position, _failures=self._failed_reads)
 
     @property
     def awaited(self) -> SeenEvent:
@@ -230,7 +234,7 @@ class Context(HttpAccess):
     def __reduce__(self) -> tuple[Any, ...]:
         # A handler may send its context to another process. Omit the phases, whose functions cannot be pickled, and the
         # reader and HTTP session, which work only in this process.
-        excluded = ("phases", "reader", "http_session", "_event_position")
+        excluded = ("phases", "reader", "http_session", "_event_position", "_failed_reads")
         rebuild = partial(Context, _event_position=self._event_position)
         return rebuild, tuple(getattr(self, name) for name in self.__slots__ if name not in excluded)
 

@@ -186,6 +186,7 @@ class StartingEvent:
     topics: tuple[bytes, ...]
     data: bytes
     _position: EventPosition | None = field(default=None, compare=False, repr=False, kw_only=True)
+    _failures: list[ChainReadError] = field(default_factory=list, compare=False, repr=False, kw_only=True)
 
     @property
     def block(self) -> BlockNumber:
@@ -218,7 +219,10 @@ class StartingEvent:
 
     def _require_position(self) -> EventPosition:
         if self._position is None:
-            raise ChainReadError(Reason.NO_CHAIN, "The handler reads the block of `ctx.event`.")
+            self._failures.append(
+                ChainReadError(Reason.NO_CHAIN, "The handler reads the block of `ctx.event`.")
+            )
+            raise self._failures[-1]
         return self._position
 
     def __post_init__(self) -> None:

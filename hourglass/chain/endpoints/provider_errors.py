@@ -33,7 +33,7 @@ ANVIL_MEMORY_BLOCKS = 510
 """The age in blocks beyond which anvil has finished moving a state to disk, so that a retry cannot find the state."""
 NON_NULL_METHODS = frozenset({"eth_call", "eth_getBalance", "eth_getCode", "eth_getLogs"})
 """Methods for which null is never a valid result. Besu returns null for them when it lacks the block."""
-OUT_OF_GAS = ("out of gas", "outofgas")
+OUT_OF_GAS = ("out of gas", "outofgas", "memoryoog", "memorylimitoog", "invalidoperandoog", "precompileoog")
 """Message fragments for a call that ran out of gas, possibly because of the endpoint's own gas cap."""
 EVM_FAILURE_MESSAGES = (
     "execution reverted",
@@ -50,6 +50,8 @@ EVM_FAILURE_MESSAGES = (
     "stackoverflow",
     "write protection",
     "return data out of bounds",
+    "outofoffset",
+    "gas uint64 overflow",
 )
 """Error message fragments for a contract call that failed without revert data. This includes the invalid instructions
 that older compilers use instead of a revert. geth and its forks return no revert code for these failures.

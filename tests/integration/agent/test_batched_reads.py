@@ -12,21 +12,25 @@ from typing import Any
 import pytest
 import samples
 from faulty_endpoint import faulty_endpoint
+from pruned_geth import CHAIN_ID, start_geth
 from shared_chain import SharedChain
 from system_tools import unavailable
 from waiting import TIMEOUT_S
 
 from agent.chain_reads import ChainReads
+from agent.host.chain_budget import BudgetedRpc, ChainBudget
 from agent.host.client import Host, HostedRpc
 from agent.host.messages import HostSettings
 from agent.performers.port import PerformerCall
 from agent.performers.probe import probe_sandbox
 from agent.performers.python import PythonPerformer
+from agent.read_limits import MAX_CALLS
 from agent.read_point import ReadBlock, ReadPoint
 from agent.sandbox.confinement import Confinement
 from agent.sandbox.quota import Quota
 from hourglass import Call, ChainReader, ChainReadError, ContractError
 from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.archive import ArchiveFallback
 from hourglass.chain.endpoints.opening import open_endpoints
@@ -38,7 +42,15 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
-from hourglass.workflow.identifiers import Address, Attempt, ChainTime, PhaseIndex, Tick
+from hourglass.workflow.identifiers import (
+    ZERO_ADDRESS,
+    Address,
+    Attempt,
+    ChainId,
+    ChainTime,
+    PhaseIndex,
+    Tick,
+)
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.value_codecs import INT
 
@@ -87,6 +99,20 @@ MADE_ALONE = {
     "invalid opcode": INVALID,
     "returns much": op("return", 0, 70_000),
 }
+HALTING = {
+    "burns its gas": loop(push(1), op("pop", op("gas") + SLOAD)),
+    "needs too much memory": op("mload", 2**30),
+    "needs more memory than exists": op("mload", 2**63),
+    "has an offset above 64 bits": op("mload", 2**200),
+    "returns more than its gas pays for": op("return", 0, 2**24),
+    "invalid opcode": INVALID,
+    "undefined opcode": b"\x0c",
+    "invalid jump": op("jump", 0),
+    "stack underflow": op("pop"),
+    "stack overflow": loop(push(1), push(1)),
+    "reads beyond return data": op("returndatacopy", 0, 0, 1),
+}
+REVERTED = "the call reverted", b""
 
 
 @dataclass
@@ -168,14 +194,149 @@ async def test_ordinary_calls_need_no_request_of_their_own(shared_chain: SharedC
         assert provider.asked == {"eth_getBlockByNumber": 1, "eth_call": 2}
 
 
-@pytest.mark.parametrize("gas_cap", [50_000_000, GAS_CAP])
-async def test_2000_positions_take_at_most_20_requests(shared_chain: SharedChain, gas_cap: int) -> None:
+@pytest.mark.parametrize(
+    ("gas_cap", "above_cap"), [(50_000_000, "lowers"), (GAS_CAP, "lowers"), (GAS_CAP, "rejects")]
+)
+async def test_2000_positions_take_at_most_20_requests(
+    shared_chain: SharedChain, gas_cap: int, above_cap: str
+) -> None:
     async with deployed(shared_chain, POSITIONS) as (chain, (pool,)):
-        batched = await reader(chain, provider := Provider(chain.rpc, gas_cap))
+        batched = await reader(chain, provider := Provider(chain.rpc, gas_cap, above_cap))
         found = await asyncio.gather(*(outcome(batched, Call(pool, n.to_bytes(32))) for n in range(2_000)))
         assert found.pop(7)[1] == bytes.fromhex("12345678") + bytes(32)
         assert found == [(3 * number).to_bytes(32) for number in range(2_000) if number != 7]
         assert provider.asked.total() <= 20
+
+
+async def check_halting_calls(chain: EvmChain, pool: Address, halting: list[Address]) -> None:
+    calls = [Call(address, bytes(32)) for address in (pool, *halting, pool)]
+    expected = [bytes(32), *[REVERTED] * len(halting), bytes(32)]
+    for provider in (Provider(chain.rpc), Provider(chain.rpc, GAS_CAP, "rejects")):
+        reads = await reader(chain, provider)
+        assert [await outcome(reads, call) for call in calls] == expected
+        assert provider.asked["eth_call"] <= 2 * len(calls), "nothing is retried"
+        assert await asyncio.gather(*(outcome(reads, call) for call in calls)) == expected
+        assert not reads.failures
+
+
+async def test_call_that_halts_with_its_full_gas_is_a_contract_error(shared_chain: SharedChain) -> None:
+    async with deployed(shared_chain, POSITIONS, *HALTING.values()) as (chain, (pool, *halting)):
+        await check_halting_calls(chain, pool, halting)
+
+
+@pytest.mark.parametrize("gas_cap", [GAS_CAP - 1, 10_000_000, 1_000_000])
+async def test_call_that_exhausts_an_endpoints_lower_cap_is_no_contract_error(
+    shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch, gas_cap: int
+) -> None:
+    monkeypatch.setattr("agent.chain_reads.RETRY_TIMEOUT_S", 0)
+    async with deployed(shared_chain, HALTING["burns its gas"]) as (chain, (burner,)):
+        reads, call = await reader(chain, provider := Provider(chain.rpc)), Call(burner, b"")
+        assert await outcome(reads, call) == REVERTED
+        provider.gas_cap = gas_cap  # as after a failover
+        for count in (1, 4):
+            for error in await asyncio.gather(*map(reads.read, [call] * count), return_exceptions=True):
+                assert isinstance(error, ChainReadError)
+                assert error.reason is Reason.ENDPOINT_REFUSED
+
+
+async def test_return_data_beyond_the_limit_fails_without_retries(shared_chain: SharedChain) -> None:
+    async with deployed(shared_chain, op("return", 0, 2**20 + 1), op("revert", 0, 2**20 + 1)) as (
+        chain,
+        bombs,
+    ):
+        for bomb in bombs:
+            with pytest.raises(ChainReadError) as error:
+                await (await reader(chain, provider := Provider(chain.rpc))).read(Call(bomb, b""))
+            assert (error.value.reason, provider.asked["eth_call"]) == (Reason.TOO_MANY_READS, 1)
+
+
+async def test_failing_calls_take_the_documented_requests(shared_chain: SharedChain) -> None:
+    async with deployed(shared_chain, POSITIONS, INVALID, HALTING["needs too much memory"]) as (
+        chain,
+        (pool, *bad),
+    ):
+        for target, most in ((ZERO_ADDRESS, 1), (bad[0], 1.25), (bad[1], 2.5)):
+            batched = await reader(chain, provider := Provider(chain.rpc))
+            calls = [Call(pool if n % 5 else target, (n + 8).to_bytes(32)) for n in range(200)]
+            found = await asyncio.gather(*(outcome(batched, call) for call in calls))
+            assert found[1::5] == [(3 * (n + 8)).to_bytes(32) for n in range(1, 200, 5)]
+            assert provider.asked["eth_call"] <= 2 + 40 * most
+
+
+@pytest.mark.parametrize("failed_requests", [1, 2, 3, 7])
+@pytest.mark.parametrize(
+    "failure",
+    [
+        ChainError(Reason.CHAIN_UNREACHABLE, "HTTP 502"),
+        RpcRefusedError({"code": -32603, "message": "internal error"}),
+    ],
+)
+async def test_batch_is_retried_after_an_outage(
+    shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch, failure: Exception, failed_requests: int
+) -> None:
+    class Interrupted(Provider):
+        async def request(self, method: str, *parameters: Any) -> Any:
+            if method == "eth_call" and self.asked["failed"] < failed_requests:
+                self.asked["failed"] += 1
+                raise failure
+            return await super().request(method, *parameters)
+
+    monkeypatch.setattr("agent.chain_reads.RETRY_INTERVAL_S", 0)
+    async with deployed(shared_chain, POSITIONS) as (chain, (pool,)):
+        batched = await reader(chain, BudgetedRpc(provider := Interrupted(chain.rpc), ChainBudget(100), 10))
+        assert await asyncio.gather(*map(batched.read, [Call(pool, bytes(32))] * 50)) == [bytes(32)] * 50
+        assert provider.asked["eth_call"] <= 3
+
+
+async def test_slow_single_call_delays_no_other_and_counts_once(shared_chain: SharedChain) -> None:
+    may_answer = asyncio.Event()
+
+    class Slow(Provider):
+        async def request(self, method: str, *parameters: Any) -> Any:
+            if method == "eth_call" and parameters[0].get("to") == str(slow):
+                await may_answer.wait()
+            return await super().request(method, *parameters)
+
+    async with deployed(shared_chain, returns(1), INVALID, returns(op("caller"))) as (
+        chain,
+        (good, slow, alone),
+    ):
+        batched = await reader(chain, Slow(chain.rpc))
+        targets = [slow, alone, *[good] * (MAX_CALLS - 2)]
+        waiting, *others = (asyncio.create_task(outcome(batched, Call(to, b""))) for to in targets)
+        assert await asyncio.gather(*others) == [bytes(32), *[(1).to_bytes(32)] * (MAX_CALLS - 2)]
+        may_answer.set()
+        assert await waiting == REVERTED
+        with pytest.raises(ChainReadError, match="5000 contract calls"):
+            await batched.read(Call(alone, b""))
+
+
+@pytest.mark.soak
+@pytest.mark.processes
+async def test_batched_calls_equal_single_calls_on_go_ethereum(tmp_path: Path) -> None:
+    async with start_geth(tmp_path / "geth", ()) as geth:
+
+        async def deploy(code: bytes) -> Address:
+            def creation(own_size: int) -> bytes:
+                return op("codecopy", 0, own_size, len(code)) + op("return", 0, len(code))
+
+            return Address.parse(
+                (await geth.send(None, creation(len(creation(0))) + code))["contractAddress"]
+            )
+
+        addresses = [await deploy(code) for code in (*BATCHED.values(), *MADE_ALONE.values())]
+        halting, pool = [await deploy(code) for code in HALTING.values()], addresses[0]
+        chain = EvmChain(geth.rpc, ChainId(CHAIN_ID), ZERO_ADDRESS, load_contract("WorkflowStateMachine"))
+        await check_halting_calls(chain, pool, halting)
+        calls = [Call(address, (7).to_bytes(32)) for address in addresses]
+        reads = await reader(chain, provider := Provider(chain.rpc))
+        found = await asyncio.gather(*(outcome(reads, call) for call in calls))
+        assert provider.asked["eth_call"] == 2 + len(MADE_ALONE)
+        assert found == [await outcome(reads, call) for call in calls]
+        reads = await reader(chain, provider := Provider(chain.rpc))
+        found = await asyncio.gather(*(outcome(reads, Call(pool, n.to_bytes(32))) for n in range(8, 2_008)))
+        assert found == [(3 * number).to_bytes(32) for number in range(8, 2_008)]
+        assert provider.asked["eth_call"] == 8
 
 
 async def test_quorum_of_endpoints_checks_a_batch_despite_different_gas_caps(

@@ -70,8 +70,12 @@ PHASES = "reads", "agrees", "observes", "waits", "batches", "locates"
 @dataclass(frozen=True, slots=True)
 class Endpoint(StubChain):
     async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
-        results, refused = await StubChain.call_many(self, calls), ChainReadError(Reason.ENDPOINT_REFUSED)
-        return [refused if to == DOWN else result for (to, _), result in zip(calls, results, strict=True)]
+        return [None if to == DOWN else await self.call(to, data) for to, data in calls]
+
+    async def call(self, to: Address, data: bytes) -> bytes:
+        if to == DOWN:
+            raise ChainReadError(Reason.ENDPOINT_REFUSED)
+        return await StubChain.call(self, to, data)
 
     async def balance(self, account: Address) -> int:
         if account == DOWN:

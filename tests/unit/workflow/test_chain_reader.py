@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 from waiting import eventually
 
+from agent.performers.python_worker import encode_result
 from hourglass import Call, ChainReader, ChainReadError, Context, ContractError, Transaction, Workflow
 from hourglass.reasons import Reason
-from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
+from hourglass.runtime.remote_reads import MAX_OPEN_SINGLE_CALLS, RemoteChainSource, serve_chain_read
 from hourglass.runtime.request_queue import RequestQueue
 from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow.abi_signatures import parse_function_signature
@@ -188,6 +189,60 @@ async def test_later_or_unknown_transaction_is_never_a_result() -> None:
         with pytest.raises(ChainReadError, match="no transaction"):
             await reader.transaction(tx_hash)
     assert len(chain.failures) == 2
+
+
+@pytest.mark.parametrize("mocks", [{}, None])
+@pytest.mark.parametrize("name", ["block", "block_hash", "time", "log_index", "log"])
+async def test_caught_error_of_an_events_position_fails_a_deterministic_handler(
+    name: str, mocks: Any
+) -> None:
+    context = replace(context_for(phase, event=logged(POOL, LENT, 1, 5), chain=mocks), _event_position=None)
+    with pytest.raises(ChainReadError) as caught:
+        getattr(context.event, name)
+    with pytest.raises(ChainReadError) as raised:
+        await encode_result(phase, context, 0, stop=False)
+    assert raised.value is caught.value
+
+
+async def test_mocks_limit_the_look_back_as_an_agent_does() -> None:
+    chain = context_for(phase, chain={}, block=20_000_000).chain
+    assert await chain.events(POOL, LENT, since=500_000) == ()
+    for too_far in (chain.events(POOL, LENT, within="300d"), chain.events(POOL, LENT, since=500_001)):
+        with pytest.raises(ChainReadError, match="the limit is 500000 blocks"):
+            await too_far
+
+
+async def test_mocks_count_an_earlier_block_once_on_each_chain() -> None:
+    chain = context_for(phase, chain={}, chains={BASE: {}}, block=100).chain
+    for _ in range(3):
+        for blocks in range(1, 51):
+            await chain.ago(blocks=blocks)
+            await (await chain.on(BASE)).ago(blocks=blocks)
+    with pytest.raises(ChainReadError, match="100 chain reads"):
+        await chain.ago(blocks=51)
+
+
+async def test_mocks_count_revert_data() -> None:
+    def revert(_position: int) -> int:
+        raise ContractError(data=bytes(2**20))
+
+    with pytest.raises(ChainReadError, match="bytes of chain reads"):
+        await context_for(phase, chain={POOL: {DEBT: revert}}).chain.read(debt(0))
+
+
+async def test_unbatched_calls_keep_few_messages_open() -> None:
+    open_messages, most = 0, 0
+
+    async def send(request: list[Any]) -> dict[str, Any]:
+        nonlocal open_messages, most
+        most = max(most, open_messages := open_messages + 1)
+        await asyncio.sleep(0)
+        open_messages -= 1
+        return {"value": [None] * len(request[1]) if request[0] == "calls" else request[2]}
+
+    source, sent = RemoteChainSource(send), [number.to_bytes(2) for number in range(500)]
+    assert await asyncio.gather(*(source.call(POOL, data) for data in sent)) == sent
+    assert most <= MAX_OPEN_SINGLE_CALLS
 
 
 def test_starting_event_keeps_its_position_in_another_process() -> None:
