@@ -9,8 +9,10 @@ from life.launch import DAY, HOUR, MINUTE, WEEK
 from life.world import run_world
 from simulation.console_visitor import open_memory_sources, visit_console
 
+from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
 from hourglass.extensions.registry import aggregator_extensions
-from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
+from hourglass.testing.fakes.chain.consumers import ConsumerReverted
+from hourglass.testing.fakes.chain.delivery_rules import DeliveriesReverted
 
 UPKEEPS_BY_DAY = (2, 4, 3, 6, 5, 2, 4)
 
@@ -22,9 +24,6 @@ def render_keeper_week() -> tuple[str, str]:
     def with_services(**contracts):
         services = partial(open_memory_sources, contracts["deliveries"].chain, table_interval_s=WEEK)
         return aggregator_extensions(**contracts, services=services)
-
-    def revert(*_):
-        raise ConsumerReverted.with_message("caller is not the keeper")
 
     async def render(world):
         for _ in range(2):  # The first view only starts the reading if that takes long.
@@ -40,12 +39,17 @@ def render_keeper_week() -> tuple[str, str]:
                 world.service.demand(Random(0))
         await world.sleep(10 * MINUTE)
         await render(world)
-        world.chain.ledger.code[world.service.consumer] = MemoryConsumer(revert)
-        world.service.demand(Random(0))
-        await world.sleep(4 * MINUTE)
-        await render(world)
+        call = world.service.code.target.performUpkeep(b"")
+        reason = ConsumerReverted.with_message("caller is not the keeper").data
+        revert = DeliveriesReverted(STREAM_FORWARDER, "CallReverted", call.to, call.data[:4], reason)
+        with patch.object(
+            type(world.chain.state.models[world.service.consumer]), "updated", side_effect=revert
+        ):
+            world.service.demand(Random(0))
+            await world.sleep(6 * MINUTE)
+            await render(world)
 
     with patch.object(nodes, "aggregator_extensions", with_services):
-        run_world("keeper", script, 6 * DAY + 12 * HOUR + 16 * MINUTE)
+        run_world("keeper", script, 6 * DAY + 12 * HOUR + 18 * MINUTE)
     healthy, broken = pages
     return healthy, broken
