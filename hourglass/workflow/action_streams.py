@@ -20,8 +20,8 @@ from hourglass.workflow.streams import StreamFormat, stream_result_codec
 from hourglass.workflow.tick_depth import with_depth
 from hourglass.workflow.tolerance import ValueTolerance, with_tolerance
 
-RESTART_EVERY = "5d"
-"""An execution keeps its operator table, which may be a week old, and a forwarder accepts a table for 13 days."""
+RESTART_EVERY = "4d"
+"""An execution must end before its operator table is 12.5 days old, and a weekly table can be a day late."""
 OVERLAP_S = 300
 """The time by which an execution outlasts the start of its successor. Ticks end a minute before the timeout."""
 
