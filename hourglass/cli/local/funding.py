@@ -30,8 +30,11 @@ async def fund_workflow(
     budget by what it needs. Raises ConfigError or ChainError.
     """
     funding, definitions = project.funding, [with_feeds(workflow.compile(), feeds)]
-    has_feeds = bool(project.feeds or find_covered(Site(payer, payer), definitions, feeds))
-    split = split_funding(funding, Needs(schedules=1, feeds=has_feeds), payer.chain.chain_id)
+    covered = find_covered(Site(payer, payer), definitions, feeds)
+    has_feeds = bool(project.feeds) or any(each.is_feed for each in covered)
+    has_forwarders = any(each.actions for each in covered)
+    needs = Needs(schedules=1, feeds=has_feeds, forwarders=has_forwarders)
+    split = split_funding(funding, needs, payer.chain.chain_id)
     budget = (await vault.account(payer.address)).budget
     found = await forecast_on_network(vault, [Service.of(workflow)])
     deposit_wei, per_day = default_wei, budget + found.advised_budget

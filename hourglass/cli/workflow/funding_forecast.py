@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from hourglass.chain.fees.at_cost import PayerAccount
-from hourglass.operations.declared.split import Needs, find_shares, split_funding
+from hourglass.operations.declared.split import Needs, find_shares, gas_fraction, split_funding
 from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.settings import find_project, load_project
 from hourglass.operations.review.forecast import Forecast
@@ -19,14 +19,14 @@ def review_funding(
     An account that has a budget counts with its balance. Raises ConfigError if the project file is invalid.
     """
     funding = _load_funding(spec)
-    needs = Needs(schedules=1, feeds=bool(found.feed_update))
+    needs = Needs(schedules=1, feeds=bool(found.feed_update), forwarders=None in found.forwarders)
     shares, _ = find_shares(funding, needs, chain_id)
     if not shares.balance:
         return None
     if funding.schedules is not None and funding.schedules.per_day is not None:
         found = replace(found, event_limits=(funding.schedules.per_day,) * len(found.event_limits))
     split = split_funding(funding, needs, chain_id)
-    review = FundingReview(found, is_split=bool(shares.gas), gas=split.gas)
+    review = FundingReview(found, gas_share=gas_fraction(funding, needs, chain_id), gas=split.gas)
     if (declared := split.balance) is not None:
         review = replace(review, balance=declared.deposit, budget=declared.per_day)
     if account is not None and account.budget:

@@ -11,8 +11,9 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import decode_feed_value
 from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
+from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
-from hourglass.extensions.delivery.contracts.reimbursement import evaluate_terms
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements, evaluate_terms
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
@@ -138,6 +139,10 @@ class ReceiverReader:
         ):
             reason = Reason.FEED_UNPAID if receiver.feed else Reason.DELIVERY_UNPAID
             yield Obstacle(reason, f"Nothing pays for the next call to {where}. {refusal}")
+        elif sends_calls(self.latest.definition.phases[receiver.phase]) and (
+            refusal := await self._action_refusal(receiver)
+        ):
+            yield Obstacle(Reason.FEED_UNPAID, f"Nothing pays for the next action of {where}. {refusal}")
 
     async def _find_doomed_run(
         self, receiver: Receiver, guard: Address | None, policy: Address | None
@@ -179,6 +184,23 @@ class ReceiverReader:
     async def _is_covered(self, target: Address) -> bool:
         deposits = await GasDeposits.of_sponsor(self.window.chain, self.latest.creator)
         return bool((await deposits.target(self.latest.creator, target)).max_gas)
+
+    async def _action_refusal(self, receiver: Receiver) -> str:
+        """Return why the gas deposit is too small for an action. A rare need would show that only when it is late."""
+        chain, creator = self.window.chain, self.latest.creator
+        consumer = await self._consumer_of(self.latest, receiver.phase)
+        if consumer is None or not receiver.is_paid:
+            return ""
+        needed, most = ACTION.gas + consumer.gas_limit * 64 // 63, 0
+        account = await (await GasDeposits.of_sponsor(chain, creator)).account(creator)
+        for relayer in account.relayers or (ZERO_ADDRESS,):
+            offer = await Reimbursements(chain, relayer).offer(creator, receiver.address, is_feed=True)
+            if (most := max(most, offer.max_gas)) >= needed:
+                return ""
+        return (
+            f"An action needs up to {needed:,} gas, but at the current gas price, the gas deposit pays an aggregator "
+            f"for only {most:,} more today."
+        )
 
     async def _gas_refusal(self, target: Address) -> str:
         """Return why the author's gas deposit would not pay. Without a deposit, an aggregator may pay by agreement."""

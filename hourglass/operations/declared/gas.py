@@ -28,6 +28,8 @@ from hourglass.operations.gas_reserves import (
     set_reserve,
 )
 from hourglass.operations.project.funding_settings import GasBudget
+from hourglass.operations.review.action_costs import ActionCosts
+from hourglass.operations.review.action_review import ActionReview
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -51,6 +53,8 @@ class Covered:
     """True for a declared feed of positive prices, which can have a reserve once it is deployed."""
     call_gas: int = 0
     """The gas limit of a forwarder's calls, or 0 for any other contract."""
+    actions: ActionCosts | None = None
+    """The costs of a forwarder's actions."""
 
     @property
     def heartbeats_s(self) -> frozenset[int]:
@@ -88,8 +92,12 @@ def find_covered(
             if chain_id == chain.chain_id and sends_calls(definition.phases[index]):
                 # A forwarder acts at most once per tick, and a feed's interval would make its backlog wait.
                 label = f"the calls of the forwarder {consumer.account}"
+                address, costs = (
+                    _constant(consumer.account),
+                    ActionCosts.of(definition.phases[index], consumer),
+                )
                 covered.append(
-                    Covered(label, _constant(consumer.account), is_feed=False, call_gas=consumer.gas_limit)
+                    Covered(label, address, is_feed=False, call_gas=consumer.gas_limit, actions=costs)
                 )
             elif chain_id == chain.chain_id and definition.phases[index].is_stream:
                 label, rule = f"the updates of {consumer.account}", _rule_of(definition.phases[index])
@@ -152,6 +160,9 @@ async def plan_gas(
         await planner.note_replaced(contract)
     await planner.plan_reserves(covered)
     await planner.note_low_limits(updates_per_day)
+    costs = ActionCosts.combine(each.actions for each in covered if each.actions)
+    if costs is not None and site.destination_id is not None:
+        await planner.note_actions(costs)
 
 
 async def note_uncovered(plan: Plan, site: Site, covered: Sequence[Covered]) -> None:
@@ -364,6 +375,19 @@ class _GasPlanner:
                 f"{per_day_wei // update_wei:,} of the {updates_per_day:,} updates that `or_older_than` needs. Raise "
                 "its `per_day` in `funding`."
             )
+
+    async def note_actions(self, costs: ActionCosts) -> None:
+        """Forecast the actions at a destination chain's gas price, which the balance's forecast does not know."""
+        fees, chain_id = await self.site.target.chain.fees(), self._chain_id
+        deposit = self.account.balance + _unpaid_wei(self.account, self.budget)
+        review = ActionReview(
+            costs, chain_id, fees.base_fee_wei + fees.priority_fee_wei, deposit, self._limits[0]
+        )
+        self.plan.notes += review.lines()
+        if problem := review.explain_low_limit():
+            self.plan.notes.append(f"! {problem} Raise `funding.chains.{chain_id}.per_day`.")
+        if problem := review.explain_low_deposit():
+            self.plan.notes.append(f"! {problem} Run `hourglass fees deposit ETHER --chain {chain_id}`.")
 
     async def note_replaced(self, contract: Covered) -> None:
         """Name the replaced feeds that are still covered. They stay so, because a rollback may reconnect them."""

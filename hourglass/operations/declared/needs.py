@@ -34,13 +34,15 @@ async def read_needs(
     # A watcher's own schedule restarts it.
     has_streams = any(each.has_only_streams and not acts_on_alarms(each) for each in definitions)
     deliveries = find_deliveries(payer, definitions, feeds)
+    covered = find_covered(Site(payer, payer), definitions, feeds)
     return Needs(
         schedules,
         renewals=has_streams and renewals is not None and await can_reject_tables(chain, payer.network),
         deliveries=deliveries is not None
         and vault is not None
         and await vault.allowance(payer.address, deliveries) is not None,
-        feeds=bool(find_covered(Site(payer, payer), definitions, feeds)),
+        feeds=any(each.is_feed for each in covered),
+        forwarders=any(each.actions for each in covered),
         has_budgets=await AtCostVault.current(chain) is not None,
         can_sponsor_schedules=not schedules
         or await can_sponsor_new((await open_schedule_account(payer)).schedules),

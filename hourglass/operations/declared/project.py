@@ -31,7 +31,7 @@ from hourglass.operations.declared.split import (
     Needs,
     Split,
     destination_budget,
-    has_own_deposit,
+    gas_fraction,
     split_funding,
 )
 from hourglass.operations.declared.triggers import read_trigger_changes
@@ -326,11 +326,11 @@ class Declarations:
                 Service.of(workflow, version.definition)
                 for workflow, version in zip(self.workflows, versions, strict=True)
             ]
-            is_split = needs.feeds and not has_own_deposit(funding.gas_on(payer.chain.chain_id))
+            gas_share = gas_fraction(funding, needs, payer.chain.chain_id)
             review = FundingReview(
-                await forecast_on_network(vault, services), is_split=is_split, gas=split.gas
+                await forecast_on_network(vault, services), gas_share=gas_share, gas=split.gas
             )
-        advised_wei = review.advised_per_day // 2 if review is not None and review.is_split else 0
+        advised_wei = 0 if review is None else review.advised_gas_per_day
         await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
         if split.balance is not None and vault is not None and review is not None:
             balance = BalancePlanner(plan, payer, vault, split.balance)
@@ -380,7 +380,7 @@ class Declarations:
         unused = [f"gas_by_chain.{chain_id}" for chain_id in funding.gas_by_chain if chain_id not in funded]
         unused += [f"chains.{chain_id}" for chain_id in funding.chains if chain_id not in funded]
         plan.notes += [
-            f"! `funding.{name}` is not applied, because there is no stream's feed or cross-chain consumer to pay for."
+            f"! `funding.{name}` is not applied, because no feed, forwarder or cross-chain consumer needs it."
             for name in (*unused, *(["gas"] if funding.gas and not funded else []))
         ]
 

@@ -5,11 +5,13 @@ The shares depend on no price, so publishing again gives the same amounts.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import TypeVar
 
 from hourglass.operations.project.funding_settings import Budget, FundingConfig, GasBudget
 
 B = TypeVar("B", bound=Budget)
+BALANCE_SHARE = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +27,8 @@ class Needs:
     """True if the fee vault is an `AtCostVault`."""
     can_sponsor_schedules: bool = True
     can_sponsor_renewals: bool = True
+    forwarders: bool = False
+    """True if a `watch` acts on the source chain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,14 +68,30 @@ def has_own_deposit(budget: Budget | None) -> bool:
 def find_shares(funding: FundingConfig, needs: Needs, chain_id: int) -> tuple[Shares, Shares]:
     """Return the shares of the deposit and of the daily budget."""
     for_schedules, for_renewals = _find_sponsored(funding, needs)
-    balance = 10 if for_schedules else 2 * for_renewals + needs.deliveries
+    balance = BALANCE_SHARE if for_schedules else 2 * for_renewals + needs.deliveries
     schedules = 8 if needs.schedules and not for_schedules and not has_own_deposit(funding.schedules) else 0
     renewals = int(needs.renewals and not for_renewals and not has_own_deposit(funding.renewals))
-    gas = 10 if needs.feeds and not has_own_deposit(funding.gas_on(chain_id)) else 0
-    # Up to half of a gas deposit is reserved for urgent updates. A renewal account's daily limit is its deposit,
+    gas = _gas_share(funding, needs, chain_id)
+    # Up to half of a feed's gas deposit is reserved for urgent updates. A renewal account's daily limit is its deposit,
     # because a disabled table affects all streams on the same day.
     deposit = Shares(balance, schedules, renewals, 3 * gas if for_schedules else gas)
+    if gas and not needs.feeds:
+        # A gas deposit that holds less than its daily limit raises an alert, so equal amounts must leave it more.
+        deposit = Shares(3 * balance, 3 * schedules, 3 * renewals, 4 * gas)
     return deposit, Shares(balance, schedules, 0, gas)
+
+
+def gas_fraction(funding: FundingConfig, needs: Needs, chain_id: int) -> Fraction:
+    """Return the gas deposit's part of the daily budget that it shares with a balance."""
+    gas = _gas_share(funding, needs, chain_id)
+    return Fraction(gas, gas + BALANCE_SHARE)
+
+
+def _gas_share(funding: FundingConfig, needs: Needs, chain_id: int) -> int:
+    if has_own_deposit(funding.gas_on(chain_id)):
+        return 0
+    # Forwarders have no heartbeats and no reserve, and their overlapping executions lock more of the balance.
+    return 10 if needs.feeds else 5 if needs.forwarders else 0
 
 
 def split_funding(funding: FundingConfig, needs: Needs, chain_id: int) -> Split:

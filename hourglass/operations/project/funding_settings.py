@@ -56,16 +56,18 @@ class FundingConfig(StrictModel):
 
     deposit: Funds | None = None
     """The ether that pays for the project on the source chain, such as 1 ether. It is paid once, into the creator's
-    balance in the fee vault. If the project has feeds there, their gas deposit gets three quarters.
+    balance in the fee vault. If the project has feeds there, their gas deposit gets three quarters. If it has
+    only a `watch` there, the gas deposit gets two fifths.
     """
     per_day: DailyBudget | None = None
-    """The most that the project spends per day (UTC) on the source chain, of which feeds get half. Publishing never
-    lowers the budget of a balance or gas deposit. Initially the budget that `hourglass workflow validate` advises.
+    """The most that the project spends per day (UTC) on the source chain, of which feeds get half, or else the
+    actions of a `watch` a third. Publishing never lowers the budget of a balance or gas deposit. Initially the budget
+    that `hourglass workflow validate` advises.
     """
     chains: dict[int, ChainFunding] = Field(default={})
     """The deposit and daily budget on each destination chain, by chain ID."""
     gas: GasBudget | None = None
-    """The gas deposit on each chain where the project has a stream's feed or a cross-chain consumer. It covers them."""
+    """The gas deposit on each chain with a stream's feed or forwarder, or a cross-chain consumer. It covers them."""
     gas_by_chain: dict[int, GasBudget] = Field(default={})
     """Replaces `gas` on the chains with these IDs."""
     renewals: Budget | None = None

@@ -3,8 +3,8 @@
 The rules for a start follow `VaultStarts._check`. Amounts are in wei.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from math import ceil
 
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS
@@ -16,6 +16,7 @@ from hourglass.chain.transactions.pricing import (
 from hourglass.common.amounts import WEI_PER_GWEI
 from hourglass.extensions.schedules.contracts.budget import default_event_limit
 from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
+from hourglass.operations.review.action_costs import BUSY_GAP_S, CONSUMER_GAS, ActionCosts, find_action_costs
 from hourglass.operations.review.monthly_costs import (
     MONTH_DAYS,
     Cost,
@@ -25,9 +26,9 @@ from hourglass.operations.review.monthly_costs import (
     idle_duration_s,
 )
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.definition import MAX_CONSUMER_GAS, WorkflowDefinition
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
-from hourglass.workflow.series import alarm_plan_of, interval_of, sends_calls
+from hourglass.workflow.series import alarm_plan_of, interval_of
 
 RUNNING_UNIT_WEI = 10**13
 """`VaultLedger.RUNNING_UNIT`."""
@@ -35,11 +36,7 @@ ASSUMED_BASE_FEE_WEI = WEI_PER_GWEI // 2
 """The base fee of forecasts without a network."""
 SPIKE_BASE_FEE_WEI = 100 * WEI_PER_GWEI
 """The base fee at which the advised budget still pays for one action."""
-BUSY_GAP_S = 300
-"""The time between the alarms or feed updates of a busy day."""
 BUSY_DAY_EVENTS = 24
-CONSUMER_GAS = 100_000
-"""The gas that a consumer is assumed to use. The advice assumes its whole gas limit instead."""
 ADVICE_MARGIN = 1.25
 """The advised budget's room for absent operators, longer results and a rising base fee."""
 
@@ -82,11 +79,16 @@ class Forecast:
     """The gas deposit's spending on the heartbeats of the source chain's feeds."""
     feed_update: int = 0
     feed_advised_budget: int = 0
+    """The advised daily limit of the source chain's gas deposit, for its feeds and forwarders."""
     event_limits: tuple[int, ...] = ()
     """The event schedules' own daily limits."""
     event_start: int = 0
     """The amount that a start counts against such a limit."""
     acts_only_on_events: bool = False
+    forwarders: Mapping[int | None, ActionCosts] = field(default_factory=dict)
+    """The costs that each chain's gas deposit bears for `watch` phases. The source chain's key is None."""
+    gas_price_wei: int = 0
+    spike_price_wei: int = 0
 
     @property
     def events_per_day(self) -> int | None:
@@ -133,11 +135,13 @@ def forecast(
         spike.running(loads, with_spare=True),
     )
     heartbeats_gas = sum(load.idle_day.feed_gas for load in loads)
-    update_gas = sum(load.update_gas() for load in loads)
+    update_gas = sum(load.action.feed_gas for load in loads)
     feed_budget = max(
-        update_gas * DAY_S // BUSY_GAP_S * dear.gas_price,
-        max(heartbeats_gas, sum(load.update_gas(MAX_CONSUMER_GAS) for load in loads)) * spike.gas_price,
+        update_gas * DAY_S // BUSY_GAP_S * dear.gas_price, max(heartbeats_gas, update_gas) * spike.gas_price
     )
+    forwarders = find_action_costs(service.definition for service in services)
+    if costs := forwarders.get(None):
+        feed_budget += max(costs.busy_day_wei(dear.gas_price), costs.least_wei(spike.gas_price))
     # Nothing is spent before an idle day's first start, unless the day has several.
     idle_starts = sum(load.idle_starts for load in loads)
     return Forecast(
@@ -146,15 +150,18 @@ def forecast(
         max(now.charge(load, load.action) for load in loads),
         headroom,
         max(headroom + (idle_day if idle_starts else 0), now.running(loads)),
-        _round_up(advised),
+        round_up(advised),
         now.balance(loads),
         spike.balance(loads),
         heartbeats_gas * now.gas_price,
-        max(load.update_gas() for load in loads) * now.gas_price,
-        _round_up(round(feed_budget * ADVICE_MARGIN)),
+        max(load.action.feed_gas for load in loads) * now.gas_price,
+        round_up(round(feed_budget * ADVICE_MARGIN)),
         (default_event_limit(tariff.storage),) * sum(service.event_schedules for service in services),
         EVENT_START.gas_at_prices(tariff.storage) * now.gas_price,
         all(service.event_schedules and not service.schedules for service in services),
+        forwarders,
+        now.gas_price,
+        spike.gas_price,
     )
 
 
@@ -213,11 +220,6 @@ class _Load:
         whole = Cost(execution.gas, phase_fees, execution.results, execution.deliveries)
         return cls(definition, idle, starts, action, busy, whole, concurrent, locked_fees, day_fees)
 
-    def update_gas(self, assumed_gas: int = CONSUMER_GAS) -> int:
-        """Return what a gas deposit pays for in an action, if forwarded calls use this much of their gas limit."""
-        forwarders = (phase.consumer for phase in self.definition.phases if sends_calls(phase))
-        return self.action.feed_gas + sum(min(each.gas_limit, assumed_gas) for each in forwarders if each)
-
 
 @dataclass(frozen=True, slots=True)
 class _Prices:
@@ -245,7 +247,7 @@ class _Prices:
         consumer_gas = max(limits, default=0)
         if not self.assumes_gas_limits:
             consumer_gas = min(consumer_gas, CONSUMER_GAS)
-        gas = cost.gas - cost.feed_gas + round(cost.deliveries * consumer_gas)
+        gas = cost.gas - cost.feed_gas - cost.forwarder_gas + round(cost.deliveries * consumer_gas)
         margin = round(cost.results * MARGIN_GAS) * self._capped(self.base_fee_wei)
         return cost.fee + gas * self.gas_price + margin
 
@@ -282,7 +284,7 @@ class _Prices:
         return total + max(spares, default=0)
 
 
-def _round_up(wei: int) -> int:
-    """Round up to two significant digits."""
-    unit: int = 10 ** max(0, len(str(wei)) - 2)
+def round_up(wei: int, digits: int = 2) -> int:
+    """Round up to this many significant digits."""
+    unit: int = 10 ** max(0, len(str(wei)) - digits)
     return -(-wei // unit) * unit

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from fractions import Fraction
+from math import ceil
 from typing import Any
 
 from hourglass.chain.fees.at_cost import AtCostVault
@@ -9,12 +11,15 @@ from hourglass.chain.fees.gas_reserves import default_reserve_wei
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
 from hourglass.operations.project.funding_settings import GasBudget
+from hourglass.operations.review.action_review import ActionReview
+from hourglass.operations.review.figures import format_count, format_wei
 from hourglass.operations.review.forecast import (
     ADVICE_MARGIN,
     SPIKE_BASE_FEE_WEI,
     Forecast,
     Service,
     forecast,
+    round_up,
 )
 from hourglass.operations.review.monthly_costs import MONTH_DAYS, Tariff
 from hourglass.workflow.definition_warnings import Finding, Severity
@@ -31,20 +36,33 @@ class FundingReview:
     """The balance in the fee vault, or None if the author has stated no deposit."""
     budget: int | None = None
     """The balance's daily budget, or None if it will be the advised one."""
-    is_split: bool = False
-    """True if the source chain's gas deposit gets a part of the project's amounts."""
+    gas_share: Fraction = Fraction(0)
+    """The part of `funding.per_day` that the source chain's gas deposit gets."""
     gas: GasBudget | None = None
     """The stated amounts of the source chain's gas deposit."""
 
     @property
     def advised_per_day(self) -> int:
         """The advised value of `funding.per_day`."""
-        found = self.forecast
-        return (
-            2 * max(found.advised_budget, found.feed_advised_budget)
-            if self.is_split
-            else found.advised_budget
-        )
+        found, share = self.forecast, self.gas_share
+        if not share:
+            return found.advised_budget
+        return round_up(ceil(max(found.advised_budget / (1 - share), found.feed_advised_budget / share)), 3)
+
+    @property
+    def advised_gas_per_day(self) -> int:
+        """The gas deposit's part of `advised_per_day`."""
+        return int(self.advised_per_day * self.gas_share)
+
+    @property
+    def _forwarders(self) -> Iterator[ActionReview]:
+        found, gas = self.forecast, self.gas
+        for chain_id, costs in found.forwarders.items():
+            if chain_id is not None:
+                yield ActionReview(costs, chain_id)
+                continue
+            deposit, per_day = (None, None) if gas is None else (gas.deposit, gas.per_day)
+            yield ActionReview(costs, None, found.gas_price_wei, deposit, per_day, found.spike_price_wei)
 
     @property
     def _budget(self) -> int:
@@ -68,32 +86,35 @@ class FundingReview:
     def lines(self) -> list[str]:
         """Return the forecast in sentences."""
         found = self.forecast
-        costs = [f"{'an idle' if found.action else 'a'} day costs ≈ {_format(found.idle_day)}"] * bool(
+        costs = [f"{'an idle' if found.action else 'a'} day costs ≈ {format_wei(found.idle_day)}"] * bool(
             found.idle_day
         )
-        costs += [f"an action costs ≈ {_format(found.action)}"] * bool(found.action)
+        costs += [f"an action costs ≈ {format_wei(found.action)}"] * bool(found.action)
         lines = [f"At a base fee of {format_gwei(found.base_fee_wei, 2)}, {' and '.join(costs)}."]
         if found.feed_update:
             lines.append(
-                f"The gas deposit also pays ≈ {_format(found.feed_idle_day)} a day for heartbeats, and "
-                f"≈ {_format(found.feed_update)} for each further update of a feed."
+                f"The gas deposit also pays ≈ {format_wei(found.feed_idle_day)} a day for heartbeats, and "
+                f"≈ {format_wei(found.feed_update)} for each further update of a feed."
             )
         if (days := self._feed_days) is not None and self.gas is not None:
             lines.append(
-                f"Beside its reserve, a gas deposit of {_format(self.gas.deposit)} pays for about "
-                f"{_count(days, 'day')} of heartbeats."
+                f"Beside its reserve, a gas deposit of {format_wei(self.gas.deposit)} pays for about "
+                f"{format_count(days, 'day')} of heartbeats."
             )
         if (updates := self._feed_updates_per_day) is not None:
-            lines.append(f"The gas deposit's daily limit allows about {_count(updates, 'update')} a day.")
-        advice = f"The advised daily budget is {_format(self.advised_per_day)}."
+            lines.append(
+                f"The gas deposit's daily limit allows about {format_count(updates, 'update')} a day."
+            )
+        lines += [line for review in self._forwarders for line in review.lines()]
+        advice = f"The advised daily budget is {format_wei(self.advised_per_day)}."
         actions = replace(found, event_limits=()).actions_per_day(self._budget)
         if actions is not None:
-            advice += f" A budget of {_format(self._budget)} allows about {_count(actions, 'action')} a day."
+            advice += f" A budget of {format_wei(self._budget)} allows about {format_count(actions, 'action')} a day."
         lines.append(advice)
         if (events := found.events_per_day) is not None and actions is not None and events < actions:
             lines.append(
-                f"The event schedules' own limits allow only about {_count(events, 'action')} a day. To change them, "
-                "set `funding.schedules.per_day`, or run `hourglass schedule limit`."
+                f"The event schedules' own limits allow only about {format_count(events, 'action')} a day. "
+                "To change them, set `funding.schedules.per_day`, or run `hourglass schedule limit`."
             )
         elif events is not None:
             lines.append(
@@ -102,33 +123,44 @@ class FundingReview:
             )
         if self.balance is not None:
             idle, acting = found.days(self.balance), found.days(self.balance, 1)
-            spans = [] if idle is None else [f"{_count(idle, 'day')}{' if idle' if found.action else ''}"]
-            spans += [f"{_count(acting or 0, 'day')} with one action a day"] * bool(found.action)
-            lines.append(f"A balance of {_format(self.balance)} lasts about {', or '.join(spans)}.")
+            spans = (
+                [] if idle is None else [f"{format_count(idle, 'day')}{' if idle' if found.action else ''}"]
+            )
+            spans += [f"{format_count(acting or 0, 'day')} with one action a day"] * bool(found.action)
+            lines.append(f"A balance of {format_wei(self.balance)} lasts about {', or '.join(spans)}.")
         return lines
 
     def findings(self) -> Iterator[Finding]:
-        """Yield a warning if the budget is too small, and one if the balance is."""
+        """Yield a warning for each daily limit and each deposit that is too small."""
+        raise_budget = (
+            f"Raise `funding.per_day` to {format_wei(self.advised_per_day)}, or run `hourglass fees deposit 0 "
+            f"--per-day {format_units(self.advised_per_day, ETHER_DECIMALS)}`."
+        )
+        raise_deposit = "Raise `funding.deposit` before it is paid, or run `hourglass fees deposit ETHER`."
         if problem := self._explain_low_budget():
-            remedy = (
-                f"Raise `funding.per_day` to {_format(self.advised_per_day)}, or run `hourglass fees deposit 0 "
-                f"--per-day {format_units(self.advised_per_day, ETHER_DECIMALS)}`."
-            )
-            text = f"The balance's daily budget of {_format(self._budget)} {problem}. {remedy}"
+            text = f"The balance's daily budget of {format_wei(self._budget)} {problem}. {raise_budget}"
             yield Finding(Severity.WARNING, BUDGET_RULE, text)
         if self.balance is not None and (problem := self._explain_low_balance(self.balance)):
-            remedy = "Raise `funding.deposit` before it is paid, or run `hourglass fees deposit ETHER`."
-            text = f"A balance of {_format(self.balance)} {problem}. {remedy}"
+            text = f"A balance of {format_wei(self.balance)} {problem}. {raise_deposit}"
             yield Finding(Severity.WARNING, DEPOSIT_RULE, text)
         if (days := self._feed_days) is not None and days < MONTH_DAYS:
-            remedy = "Raise `funding.deposit` before it is paid, or run `hourglass fees deposit ETHER`."
-            text = f"The stated gas deposit pays for only about {_count(days, 'day')} of heartbeats. {remedy}"
-            yield Finding(Severity.WARNING, DEPOSIT_RULE, text)
+            text = f"The stated gas deposit pays for only about {format_count(days, 'day')} of heartbeats."
+            yield Finding(Severity.WARNING, DEPOSIT_RULE, f"{text} {raise_deposit}")
+        if not self.gas_share:
+            raise_budget = (
+                f"Raise the gas deposit's `per_day` to {format_wei(self.forecast.feed_advised_budget)}."
+            )
+            raise_deposit = "Raise its `deposit` before it is paid, or run `hourglass gas deposit ETHER`."
+        for review in self._forwarders:
+            if problem := review.explain_low_limit():
+                yield Finding(Severity.WARNING, BUDGET_RULE, f"{problem} {raise_budget}")
+            if problem := review.explain_low_deposit():
+                yield Finding(Severity.WARNING, DEPOSIT_RULE, f"{problem} {raise_deposit}")
 
     def _explain_low_budget(self) -> str:
         found = self.forecast
         if self._budget < found.least_budget:
-            return f"leaves gaps in the service, which needs at least {_format(found.least_budget)}"
+            return f"leaves gaps in the service, which needs at least {format_wei(found.least_budget)}"
         # The advice moves with the gas price, so a budget may use up its margin.
         if self._budget * ADVICE_MARGIN < found.advised_budget:
             return f"may stop the service until midnight UTC on a busy day, or at {format_gwei(SPIKE_BASE_FEE_WEI)}"
@@ -137,12 +169,12 @@ class FundingReview:
     def _explain_low_balance(self, balance: int) -> str:
         found = self.forecast
         if balance < found.least_balance:
-            return f"does not cover the {_format(found.least_balance)} that the starts lock"
+            return f"does not cover the {format_wei(found.least_balance)} that the starts lock"
         if (days := found.days(balance, 1)) is not None and days < MONTH_DAYS:
-            return f"lasts only about {_count(days, 'day')}"
+            return f"lasts only about {format_count(days, 'day')}"
         if balance < found.spike_balance:
             spike = format_gwei(SPIKE_BASE_FEE_WEI)
-            return f"does not cover the {_format(found.spike_balance)} that the starts lock at {spike}"
+            return f"does not cover the {format_wei(found.spike_balance)} that the starts lock at {spike}"
         return ""
 
     def as_json(self) -> dict[str, Any]:
@@ -156,6 +188,7 @@ class FundingReview:
             "feed update": str(found.feed_update),
             "feed days": self._feed_days,
             "feed updates per day": self._feed_updates_per_day,
+            "forwarders": [review.as_json() for review in self._forwarders],
             "advised per day": str(self.advised_per_day),
             "budget": str(self._budget),
             "actions per day": found.actions_per_day(self._budget),
@@ -174,11 +207,3 @@ async def forecast_on_network(
     if phase_fee is not None:
         tariff = replace(tariff, phase_fee=phase_fee)
     return forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei)
-
-
-def _format(wei: int) -> str:
-    return f"{format_units(wei, ETHER_DECIMALS, 3)} ETH"
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"

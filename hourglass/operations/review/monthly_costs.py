@@ -67,14 +67,18 @@ class Cost:
     deliveries: float = 0
     feed_gas: int = 0
     """The part of `gas` that updates feeds, which a gas deposit pays for."""
+    forwarder_gas: int = 0
+    """The part of `gas` that forwarders use on any chain, which that chain's gas deposit pays for."""
 
     def __add__(self, other: "Cost") -> "Cost":
         return Cost(*map(add, astuple(self), astuple(other)))
 
     def times(self, count: float) -> "Cost":
         """Return the cost of this many repetitions."""
-        gas, fee, feed_gas = (round(amount * count) for amount in (self.gas, self.fee, self.feed_gas))
-        return Cost(gas, fee, self.results * count, self.deliveries * count, feed_gas)
+        gas, fee, *parts = (
+            round(each * count) for each in (self.gas, self.fee, self.feed_gas, self.forwarder_gas)
+        )
+        return Cost(gas, fee, self.results * count, self.deliveries * count, *parts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +88,7 @@ class MonthlyCosts:
     executions: int
     idle: Cost
     action: Cost | None
-    """The extra cost of an execution that skips no phase, or of a feed update. None if all executions cost the same."""
+    """The extra cost of an execution that skips no phase, a feed update or a forwarder's action, if there is any."""
     settlement_gas: int
     """The part of the idle gas that settles and refunds streams."""
 
@@ -110,8 +114,7 @@ def estimate_month(
     for stream in streams:
         rule = decode_continuous_metadata(stream.metadata).deliver_when
         if sends_calls(stream):
-            action_gas = ACTION.gas_at_prices(tariff.storage) if stream.consumer is not None else 0
-            action += Cost(action_gas, feed_gas=action_gas)
+            action += Cost(ACTION.gas, forwarder_gas=ACTION.gas)
         # A rule without `deliver_to` is for a feed that the project file declares.
         elif stream.consumer is not None or (rule and not stream.remote_consumers):
             update_gas = FEED_UPDATE.gas_at_prices(tariff.storage)
