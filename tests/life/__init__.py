@@ -4,6 +4,7 @@ Five production agents and two aggregators run on the simulator's virtual time, 
 
     events.py     what happens, drawn from the seed      launch.py   the template and the AVS file's defaults
     services.py   what each template owes its user       author.py   the guide's set-up, top-ups and releases
+    feed.py       a feed and its gas deposit             forwarder.py   the keeper's forwarder
     oracle.py     the verdict on work and alerts         world.py    the clock, which `quiet.py` lets skip
 
 Times are seconds since the launch. docs/tested.md says what a life leaves out.

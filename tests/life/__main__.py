@@ -58,7 +58,7 @@ def run(template, seed, options):
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m life", description=__doc__.splitlines()[0])
     parser.add_argument(
-        "templates", nargs="*", help=f"any of {', '.join(SERVICES)}; by default all but markets"
+        "templates", nargs="*", help=f"any of {', '.join(SERVICES)}; by default the templates"
     )
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--seeds", type=int, default=1, help="the number of lives of each template")

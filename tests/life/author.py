@@ -26,6 +26,7 @@ from hourglass.workflow.schedules import occurrences_per_day
 from hourglass.workflow.watching import is_watcher
 from life import oracle
 from life.feed import GasDeposit
+from life.forwarder import ACTION_GAS, SPARE_GAS
 from life.launch import BLOCK_S, DAY, FEES, GWEI, HOUR, MINUTE
 from life.nodes import AGGREGATOR_ACCOUNTS
 
@@ -45,8 +46,9 @@ class Author:
         needs = Needs(
             schedules=1,
             renewals=self._definition.has_only_streams,
-            deliveries=bool(self._definition.consumers),
+            deliveries=bool(self._definition.consumers) and world.service.forwarder is None,
             feeds=world.service.has_paid_feed,
+            forwarders=world.service.forwarder is not None,
         )
         self.split = split_funding(world.service.project.funding, needs, self.chain.ledger.home.chain_id)
         is_long_running = is_watcher(self._definition) or self._definition.has_only_streams
@@ -110,6 +112,10 @@ class Author:
     def account(self):
         return self.chain.state.at_cost.account(ACCOUNT.address)
 
+    @property
+    def has_seen_spike_today(self):
+        return self._spike_day == self.chain.ledger.head.timestamp // DAY
+
     def causes(self):
         if self.schedule is None:
             return
@@ -132,14 +138,16 @@ class Author:
             yield oracle.DEPOSIT_LOW
         is_short = account.balance < lock or account.budget_left(today) < start_gas * (base_fee + 3 * GWEI)
         # At the usual gas price, the template's funding must suffice.
-        if is_short and (self._spike_day == today or self._has_withdrawn):
+        if is_short and (self.has_seen_spike_today or self._has_withdrawn):
             yield oracle.FUNDS_SPENT
         if base_fee > TERMS.max_gas_price_wei:
             yield oracle.GAS_ABOVE_CAP
         gas = state.models.get(GAS_DEPOSITS)
         if gas:
             gas_today = sum(wei for (day, _), wei in gas.spent.items() if day == today)
-            if gas.unreserved < max((self.split.gas.deposit - gas.reserve) // 2, 3 * gas_today):
+            # A keeper's deposit is little more than its daily limit, below which one expensive day can empty it.
+            limit = gas.per_day * (self.world.service.forwarder is not None)
+            if gas.unreserved < max((self.split.gas.deposit - gas.reserve) // 2, 3 * gas_today, limit):
                 yield oracle.DEPOSIT_LOW
 
     async def _top_up_later(self, account, time):
@@ -194,6 +202,10 @@ class Author:
                 budget.interval_s,
                 default_reserve_wei(budget.deposit // 2, 0) if budget.reserve is None else budget.reserve,
             )
+            if self.world.service.forwarder is not None:
+                deposit = replace(
+                    deposit, interval_s=0, reserve=0, update_gas=ACTION_GAS, spare_gas=SPARE_GAS
+                )
             self.chain.set_models({GAS_DEPOSITS: deposit})
 
     def _call(self, contract, address, function, *arguments, value_wei=0):

@@ -52,7 +52,8 @@ class Endpoint(DistantChain):
         """Estimate an update at the gas that the deposit charges, because aggregators check its limits against that."""
         default = await DistantChain.estimate_gas(self, call, sender, after_pool)
         is_update = getattr(call, "to", None) == GAS_DEPOSITS
-        return self.visible_state.models[GAS_DEPOSITS].update_gas if is_update else default
+        deposit = self.visible_state.models.get(GAS_DEPOSITS)
+        return deposit.update_gas + deposit.spare_gas if is_update else default
 
     def _state_at(self, block):
         if block.number <= self.ledger.head.number - STATE_BLOCKS:
@@ -127,8 +128,16 @@ class Chain:
             if for_orphan == is_orphaned
         ]
         self._logs = [entry for entry in self._logs if entry[0] != is_orphaned]
-        self._amend_head(logs=(*ledger.latest_block.logs, *logs))
+        self._amend_head(logs=(*ledger.latest_block.logs, *logs, *self._forwarded_logs()))
         self._credit_reimbursements()
+
+    def _forwarded_logs(self):
+        block = self.ledger.latest_block
+        for address, model in block.state.models.items():
+            if getattr(model, "acted_in_block", None) == block.header.number:
+                yield ChainLog(
+                    block.header.number, address, *model.event, keccak(block.header.hash + address)
+                )
 
     def _credit_reimbursements(self):
         """Show the gas deposit's payments in receipts, as its event does, because nodes' budgets count net costs."""

@@ -8,6 +8,7 @@ from tempfile import TemporaryDirectory
 from types import ModuleType
 
 import yaml
+from earlier_templates import write_guarded_upkeep_project
 from guides import uncomment_funding
 
 from hourglass.avs.config import FeesConfig
@@ -35,6 +36,8 @@ STAKE = 50 * ETHER
 OPERATOR_SET = OperatorSetId(Address(b"\xbb" * 20), 1)
 FEES = FeesConfig.model_validate(DEFAULT_FEES)
 STALENESS_S = whole_seconds(re.search(r"max_staleness_s: (\w+)", AVS_FILE)[1])
+UNTIL_KEEPER = "until-keeper"
+"""The keeper template from before `watch`, as existing projects have it."""
 
 
 @dataclass(frozen=True)
@@ -44,27 +47,35 @@ class Project:
     contracts: dict
     """Each contract's name and ordered arguments."""
     feeds: dict
-    """Each feed's address, table overlap, least stake, greatest table age and bounds."""
+    """Each feed's or forwarder's address, table overlap, least stake, greatest table age and bounds."""
     funding: FundingConfig
 
 
 @cache
 def load_template(name: str, file: str = "workflow.py") -> Project:
     """Load a template unchanged, with its `funding`, and with its declared feed connected."""
-    folder = TEMPLATES / name
-    with fresh_imports(folder, LOCAL_CHAIN):
-        module = load_file(folder / file)
-    (workflow,) = (value for value in vars(module).values() if isinstance(value, Workflow))
     with TemporaryDirectory() as parent:  # only a new project has the contracts' ABIs
-        write_project(copy := Path(parent, NAME_PLACEHOLDER), name)
+        folder = copy = Path(parent, NAME_PLACEHOLDER)
+        if name == UNTIL_KEEPER:
+            write_guarded_upkeep_project(copy)
+        else:
+            write_project(copy, name)
+            folder = TEMPLATES / name
+        with fresh_imports(folder, LOCAL_CHAIN):
+            module = load_file(folder / file)
+        funding = yaml.safe_load(uncomment_funding((folder / PROJECT).read_text()))["funding"]
         resolved = replace(ResolvedProject.offline(copy), uses_ecdsa={(None, 1): False})
         entries = {key: resolved.contract(key, spec) for key, spec in resolved.config.contracts.items()}
+    (workflow,) = (value for value in vars(module).values() if isinstance(value, Workflow))
     contracts, feeds = {}, {}
     for key, (contract, arguments) in entries.items():
         contracts[key] = contract, *arguments
         if contract == "KeyedFeed":
             source, limits, _, bounds, *_ = arguments
             feeds[key] = None, source[-1], *limits, *bounds[:4]
+        elif contract == "StreamForwarder":
+            source, limits, _, max_age_s, _ = arguments
+            feeds[key] = placeholder_address(key), source[-1], *limits, max_age_s, 0, 0, 0
     for key, feed in resolved.config.feeds.items():
         if resolved.config.policies[feed.policy].workflow == workflow.name:
             bounds = BoundOptions(feed.max_change, feed.stale_after, False).parse(
@@ -75,5 +86,4 @@ def load_template(name: str, file: str = "workflow.py") -> Project:
             workflow.phases[0] = replace(
                 stream, settings=replace(stream.settings, consumer=Consumer(feeds[key][0]))
             )
-    funding = yaml.safe_load(uncomment_funding((folder / PROJECT).read_text()))["funding"]
     return Project(module, workflow, contracts, feeds, FundingConfig.model_validate(funding))

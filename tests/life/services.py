@@ -12,20 +12,26 @@ import httpx
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT
 from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.transactions.pricing import refunded_tip
+from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import prices_in
+from hourglass.project.contract_addresses import placeholder_address
 from hourglass.testing.fakes.chain.at_cost.state import RESULT_GAS, START_GAS
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
 from hourglass.workflow import abi
+from hourglass.workflow.actions import decode_action
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.starting_event import decode_event_payload
 from life import oracle
+from life.author import ACCOUNT
 from life.chain import now
 from life.feed import UPDATE_GAS, Feed
-from life.launch import DAY, GWEI, HOUR, MINUTE, OPERATOR_SET, load_template
+from life.forwarder import ACTION_GAS, SPARE_GAS, Forwarder
+from life.launch import DAY, GWEI, HOUR, MINUTE, OPERATOR_SET, UNTIL_KEEPER, load_template
 from life.oracle import Work
 
 SOURCE_S = 0.1
@@ -46,6 +52,7 @@ class Service:
     is_thinned = False
     """True if the schedule's occurrences are too many to simulate them all."""
     has_paid_feed = False
+    forwarder = None
     serve_http = None
 
     def __init__(self, world):
@@ -58,6 +65,10 @@ class Service:
     @property
     def outstanding(self):
         return [work for work in self.works if work.done_at == inf and work.due_at <= now()]
+
+    @property
+    def _gas_price(self):
+        return self.chain.ledger.base_fee_wei + refunded_tip(self.chain.ledger.base_fee_wei)
 
     def demand(self, random):
         """Do what the service's users or their adversaries do to make work due."""
@@ -141,10 +152,16 @@ class ConsumerService(Service, ABC):
     def __init__(self, world):
         super().__init__(world)
         (consumer,) = self.project.workflow.compile().consumers.values()
+        self.consumer, self._seen = consumer.account, 0
+        self.deploy()
+
+    def deploy(self):
         ((_, subscription, *_),) = self.project.contracts.values()
-        self.consumer, self.max_result_age_s = consumer.account, subscription[-1]
+        self.max_result_age_s = subscription[-1]
         self.chain.ledger.code[self.consumer] = MemoryConsumer(self._check_result)
-        self._seen = 0
+
+    def results_at(self, block):
+        return [delivered.result for delivered in block.state.processed_results.get(self.consumer, ())]
 
     def _check_result(self, result, before):
         revert = load_contract("GuardedFixedCall").encode_revert
@@ -162,8 +179,8 @@ class ConsumerService(Service, ABC):
         return [work for work in self.works if work.due_at <= time < work.done_at]
 
     def on_block(self, block):
-        results, time = block.state.processed_results.get(self.consumer, ()), self.chain.time_of(block)
-        for what in (self.describe(delivered.result) for delivered in results[self._seen :]):
+        results, time = self.results_at(block), self.chain.time_of(block)
+        for what in map(self.describe, results[self._seen :]):
             if work := next((work for work in self.outstanding if work.what == what), None):
                 self.finish(work, time)
             else:
@@ -191,10 +208,10 @@ class Watcher(ConsumerService):
         return bool(self.pending_at(block)) or self.chain.time_of(block) in self._feigned
 
 
-class Keeper(Watcher):
+class UntilKeeper(Watcher):
     """Each demand is one batch, with the same `performData`. A batch is due once the one before it is done."""
 
-    template, action = ("keeper",), "an upkeep"
+    template, action = (UNTIL_KEEPER,), "an upkeep"
     backlog = 0
 
     def demand(self, random):
@@ -215,6 +232,45 @@ class Keeper(Watcher):
 
     def contracts_at(self, block):
         return {self.code.TARGET: {"checkUpkeep(bytes)(bool,bytes)": (self.is_needed_at(block), b"batch")}}
+
+
+class Keeper(UntilKeeper):
+    """The same batches, which a forwarder takes straight from the ticks."""
+
+    template, within_s = ("keeper",), 3 * MINUTE
+
+    def deploy(self):
+        self.forwarder, name = self.consumer, self.project.workflow.name
+        identity = {
+            "workflowCreator": ACCOUNT.address,
+            "workflowNameHash": keccak(name.encode()),
+            "phaseIndex": 0,
+            "threshold": self.first_phase.consensus_threshold,
+        }
+        model = Forwarder(*self.project.feeds["Forwarder"], ledger=self.chain.ledger, identity=identity)
+        self.chain.set_models({self.forwarder: model})
+
+    def results_at(self, block):
+        return block.state.models[self.forwarder].values
+
+    def describe(self, result):
+        expected = self.code.target.performUpkeep(b"batch")
+        calls = [(call.to, call.data) for call in decode_action(result).calls]
+        return self.action if calls == [(expected.to, expected.data)] else "another call"
+
+    def contracts_at(self, block):
+        views = {"checkUpkeep(bytes)(bool,bytes)": (self.is_needed_at(block), b"batch")}
+        return {placeholder_address("Target"): views}
+
+    def causes(self):
+        deposit, time = self.chain.state.models.get(GAS_DEPOSITS), self.chain.ledger.head.timestamp
+        # At the usual gas price, the template's funding must suffice, also for one aggregator.
+        if deposit is None or not self.world.author.has_seen_spike_today:
+            return
+        needed_wei = (ACTION_GAS + SPARE_GAS) * self._gas_price * (100 + COST_MARGIN_PERCENT) // 100
+        relayers = [each.address for each in self.world.aggregators if each.is_online or not self.outstanding]
+        if relayers and all(deposit.available(time, relayer) < needed_wei for relayer in relayers):
+            yield oracle.GAS_UNPAID
 
 
 class Monitor(Watcher):
@@ -419,10 +475,6 @@ class PriceOracle(PriceService):
         super().__init__(world)
         self.chain.set_models({self.feed.address: self.feed})
 
-    @property
-    def _gas_price(self):
-        return self.chain.ledger.base_fee_wei + refunded_tip(self.chain.ledger.base_fee_wei)
-
     def crash(self):
         """Halve the price. Neither the gas price nor the deposit's limits excuse a late halt or recovery."""
         self.move_to(50)
@@ -497,6 +549,7 @@ class Markets(PriceService):
 SERVICES = {
     "blank": Blank,
     "keeper": Keeper,
+    UNTIL_KEEPER: UntilKeeper,
     "security-monitor": Monitor,
     "yield": Treasury,
     "governance": Governance,

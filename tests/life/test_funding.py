@@ -4,20 +4,23 @@ from unittest.mock import patch
 
 import pytest
 
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.extensions.fees.payouts import PayoutWork
-from hourglass.operations.review.forecast import BUSY_GAP_S, Service, forecast
+from hourglass.operations.review.action_costs import BUSY_GAP_S
+from hourglass.operations.review.forecast import Service, forecast
 from hourglass.operations.review.monthly_costs import Tariff
+from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI
 from life import oracle
 from life.author import TERMS
 from life.chain import now
-from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, WEEK
-from life.test_ordinary_events import alerts_of, count_on_time, demand, run
+from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, UNTIL_KEEPER, WEEK
+from life.test_ordinary_events import alerts_of, count_on_time, demand, run, undone
 
 pytestmark = pytest.mark.slow
 
 
-def test_a_top_up_resumes_a_keeper_at_once():
+def test_a_top_up_resumes_a_keeper_with_until_at_once():
     topped_up = []
 
     async def script(world):
@@ -32,7 +35,7 @@ def test_a_top_up_resumes_a_keeper_at_once():
         world.author.top_up()
         topped_up.append(now())
 
-    world = run("keeper", script, 35 * MINUTE)
+    world = run(UNTIL_KEEPER, script, 35 * MINUTE)
     assert "ScheduleStands balance_spent" in alerts_of(world)
     assert topped_up[0] < world.service.works[-1].done_at < topped_up[0] + world.service.within_s
 
@@ -52,7 +55,7 @@ def test_operators_are_paid_after_a_week_without_sending_a_transaction():
 
 
 @pytest.mark.parametrize("hours", [1, pytest.param(24, marks=pytest.mark.soak)])
-def test_a_keeper_with_work_every_five_minutes_stays_within_the_advised_budget(hours):
+def test_a_keeper_with_until_and_work_every_five_minutes_stays_within_the_advised_budget(hours):
     """At 20 gwei, the busy day sets the advice. The short form gets the part of it that its hours may use."""
     base_fee, spent = 20 * GWEI, []
 
@@ -69,10 +72,55 @@ def test_a_keeper_with_work_every_five_minutes_stays_within_the_advised_budget(h
         await world.sleep(BUSY_GAP_S - BLOCK_S)
         spent.append(world.author.account.spent / budget)
 
-    world = run("keeper", script, hours * HOUR + 4 * MINUTE, table_age_s=6_000)
+    world = run(UNTIL_KEEPER, script, hours * HOUR + 4 * MINUTE, table_age_s=6_000)
     assert count_on_time(world) == hours * HOUR // BUSY_GAP_S
     assert not alerts_of(world)
     assert 0.4 < spent[0] < 1
+
+
+@pytest.mark.parametrize("hours", [1, pytest.param(24, marks=pytest.mark.soak)])
+def test_the_shipped_funding_pays_one_of_two_aggregators_for_an_action_every_five_minutes(hours):
+    """The short form starts with the part of the aggregator's half that a day leaves for its hours."""
+
+    async def script(world):
+        world.chain.ledger.base_fee_wei = GWEI // 2
+        await world.aggregators[0].stop()
+        midnight = DAY - world.chain.epoch % DAY
+        await world.until(midnight)
+        deposit, relayer = world.chain.state.models[GAS_DEPOSITS], world.aggregators[1].address
+        spent_wei = deposit.per_day // 2 * (24 - hours) // 24
+        world.chain.set_models(
+            {GAS_DEPOSITS: deposit.after_paying(relayer, spent_wei, world.chain.epoch + midnight)}
+        )
+        for time in range(midnight, midnight + hours * HOUR, BUSY_GAP_S):
+            await world.until(time)
+            await demand(world)
+
+    world = run("keeper", script, hours * HOUR + 4 * MINUTE, table_age_s=6_000)
+    assert count_on_time(world) == hours * HOUR // BUSY_GAP_S
+    assert alerts_of(world) <= {"NodeDown", "GasDepositLow"}
+
+
+def test_a_keeper_acts_at_100_gwei_and_shows_a_deposit_that_cannot_pay_before_the_need_arises():
+    async def script(world):
+        await demand(world)
+        await world.sleep(10 * MINUTE)
+        assert not alerts_of(world), "a first action must not make the shipped deposit low"
+        await world.aggregators[0].stop()
+        world.chain.ledger.base_fee_wei = 100 * GWEI
+        await demand(world)
+        await world.sleep(3 * MINUTE)
+        world.aggregators[0].start()
+        world.chain.ledger.base_fee_wei = 300 * GWEI
+        await world.sleep(MINUTE)
+        assert Reason.FEED_UNPAID in [problem.reason for problem in (await world.status.read()).problems]
+        await demand(world)
+        await world.sleep(20 * MINUTE)
+        world.chain.ledger.base_fee_wei = GWEI
+
+    world = run("keeper", script, 40 * MINUTE)
+    assert (count_on_time(world), len(world.service.works), undone(world)) == (2, 3, [])
+    assert "FeedUnpaid" in alerts_of(world)
 
 
 def test_a_life_finds_a_payout_that_no_aggregator_sends():

@@ -9,10 +9,12 @@ import pytest
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.extensions.services.health import ServiceState
+from hourglass.workflow.action_streams import RESTART_EVERY
+from hourglass.workflow.durations import whole_seconds
 from life.author import ACCOUNT
 from life.events import crash, reboot
 from life.feed import UPDATE_GAS
-from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
+from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE, UNTIL_KEEPER, WEEK
 from life.old_faults import deposit_without_a_reserve
 from life.services import HALT
 from life.world import LAUNCHED_S, run_world
@@ -59,7 +61,7 @@ async def reboot_two_operators(world):
         await world.sleep(3 * MINUTE)
 
 
-@pytest.mark.parametrize("template", ["security-monitor", "keeper"])
+@pytest.mark.parametrize("template", ["security-monitor", "keeper", UNTIL_KEEPER])
 def test_a_watcher_acts_after_two_reboots(template):
     async def script(world):
         await reboot_two_operators(world)
@@ -85,7 +87,7 @@ def test_a_passed_proposal_is_executed_although_two_endpoints_lag():
     assert count_on_time(run("governance", script, HOUR, lag=2)) == 1
 
 
-@pytest.mark.parametrize("template", ["blank", "fraud-desk", "keeper", "security-monitor"])
+@pytest.mark.parametrize("template", ["blank", "fraud-desk", "keeper", UNTIL_KEEPER, "security-monitor"])
 def test_work_is_done_although_two_endpoints_lag(template):
     async def script(world):
         await world.sleep(HOUR)
@@ -149,14 +151,39 @@ def test_the_monitor_follows_a_new_table_once_its_own_has_no_quorum():
     assert work.done_at < LAUNCHED_S + 10 * MINUTE
 
 
-def test_the_keeper_works_through_a_backlog_of_six_batches():
+@pytest.mark.parametrize("template", ["keeper", UNTIL_KEEPER])
+def test_the_keeper_works_through_a_backlog_of_six_batches(template):
     async def script(world):
         for _ in range(6):
             await demand(world)
 
-    works = run("keeper", script, HOUR).service.works
+    works = run(template, script, HOUR).service.works
     assert len(works) == 6
     assert works[-1].done_at - works[0].due_at <= 600
+
+
+@pytest.mark.parametrize("cause", ["schedule", "release"])
+def test_the_keeper_has_no_gap_while_its_execution_is_replaced(cause):
+    """The weekly table is a day late at the restart."""
+    restart_s = whole_seconds(RESTART_EVERY) if cause == "schedule" else 10 * MINUTE
+
+    async def script(world):
+        await world.until(restart_s - 3 * MINUTE)
+        for number in range(6):
+            await demand(world)
+            if (cause, number) == ("release", 1):
+                world.spawn(world.author.publish())
+            await world.sleep(2 * MINUTE)
+
+    world = run(
+        "keeper",
+        script,
+        restart_s + 6 * MINUTE,
+        table_age_s=WEEK + DAY - restart_s if cause == "schedule" else HOUR,
+    )
+    assert [bool(each.open_phases) for each in world.chain.state.executions.values()] == [False, True]
+    assert len(world.service.works) == 6
+    assert max(work.done_at - work.due_at for work in world.service.works) <= 2 * MINUTE
 
 
 def test_a_healthy_start_raises_no_alert():

@@ -8,7 +8,8 @@ from life.launch import HOUR
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("template", "days"), [("fraud-desk", 9), ("security-monitor", 1), ("yield", 5), ("price-oracle", 1)]
+    ("template", "days"),
+    [("fraud-desk", 9), ("security-monitor", 1), ("yield", 5), ("price-oracle", 1), ("keeper", 1)],
 )
 def test_a_short_life_has_no_fault(template, days):
     verdict = run_life(template, seed=0, days=days, mean_gap_s=8 * HOUR)
