@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from bench_keepers import assert_the_shipped_funding_acts_at_100_gwei
 from e2e import test_templates
 from integration.cli import test_change_account
 
@@ -220,6 +221,11 @@ async def test_ready_made_consumers_fit_the_limits_that_deploy_suggests(
     monkeypatch.setattr(bench_deliveries.DeliveryMeter, "_measure", with_its_limit)
     delivered = {row["transaction"] for row in await bench_gas.measure(None)}
     assert {f"deliver, to {name}" for name in ("PriceFeed", "FixedCall", "WorkflowStarter")} <= delivered
+
+
+async def test_the_keepers_funding_pays_one_aggregator_at_100_gwei(on_fork: Fork, tmp_path: Path) -> None:
+    on_fork("amsterdam")
+    await assert_the_shipped_funding_acts_at_100_gwei(tmp_path / "service")
 
 
 @pytest.mark.parametrize("template", ["keeper", "security-monitor", "governance", "yield", "fraud-desk"])

@@ -153,7 +153,7 @@ class Service:
         settings = {
             "policies": {"Policy": {"delay": "5s"}},
             "owners": {CHAIN_ID: ACCOUNTS["owner"]},
-            "funding": {"schedules": {"deposit": "10 ether"}},
+            "funding": {"schedules": {"deposit": "10 ether"}, "gas": {"deposit": "1 ether"}},
         }
         self.reader.edit("keeper/hourglass.yaml", settings)
         write_text(

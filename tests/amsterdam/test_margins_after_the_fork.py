@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 import pytest
+from bench_keepers import UNTIL_KEEPER, earlier_form
 from margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
 
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, measure_month
@@ -18,6 +19,7 @@ async def test_everybody_earns_from_a_feed_and_a_keeper(on_fork: Callable[[str],
             # A sample would overstate new storage slots, and the last table's pool, which waits for cheaper gas.
             month = await measure_month(scenario, DEAREST)
             assert_everybody_gains_but_not_by_sending(month)
+            assert month.total().gas <= scenario.goal_after_fork * 1.02
 
 
 @pytest.mark.soak
@@ -31,3 +33,7 @@ async def test_everybody_earns_from_each_templates_whole_month(
         month = await measure_month(scenario, market)
         assert_everybody_gains_but_not_by_sending(month)
         assert month.total().gas <= month.as_row()["goal"] * 1.02  # hashing to the curve varies
+    with earlier_form():
+        month = await measure_month(UNTIL_KEEPER, market)
+    assert_everybody_gains_but_not_by_sending(month)
+    assert month.total().gas <= month.as_row()["goal"] * 1.02

@@ -1,4 +1,4 @@
-"""Real nodes charge the keeper template's author what `hourglass bench gas` says."""
+"""Real nodes charge a keeper's author what `hourglass bench gas` says."""
 
 import asyncio
 import json
@@ -8,13 +8,18 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import Shell, local_network, run
+from bench_keepers import earlier_form
+from commands import Shell, local_network
+from earlier_templates import write_guarded_upkeep_project
 from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.devtools.bench import action_blocks
+from hourglass.devtools.bench.monthly_gas import ACTION_GOAL
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, open_template_service
+from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.identifiers import Address, BlockNumber
 
@@ -80,12 +85,19 @@ async def bill_of_benchmark(folder: Path) -> int:
     return funds[0] - funds[-1]
 
 
-async def test_real_nodes_charge_the_benchmarks_bill_within_a_tenth(tmp_path: Path) -> None:
-    assert run("new", "keeper", "--template", "keeper", cwd=tmp_path).returncode == 0
+async def test_real_nodes_act_one_block_after_the_tick_with_the_benchmarks_gas() -> None:
+    (row,) = await action_blocks.measure()
+    assert row["blocks from tick to effect"] == 1
+    assert ACTION.gas * 0.95 < row["gas with real nodes"] <= ACTION_GOAL
+
+
+async def test_real_nodes_charge_the_benchmarks_bill_for_alarms_within_a_tenth(tmp_path: Path) -> None:
+    write_guarded_upkeep_project(tmp_path / "keeper")
     (tmp_path / "keeper" / "story.py").unlink()
     with local_network(tmp_path / "keeper", fees=True, options=("--block-time", str(BLOCK_S))) as shell:
         real = await bill_of_nodes(shell)
-    expected = await bill_of_benchmark(tmp_path / "benchmark")
+    with earlier_form():
+        expected = await bill_of_benchmark(tmp_path / "benchmark")
     print(  # noqa: T201
         f"{ACTIONS} upkeeps cost {real / 1e18:.6f} ether with real nodes, and {expected / 1e18:.6f} in the benchmark"
     )

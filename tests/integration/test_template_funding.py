@@ -3,29 +3,27 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from unittest.mock import AsyncMock, patch
 
 import pytest
+from bench_keepers import (
+    act,
+    assert_the_shipped_funding_acts_at_100_gwei,
+    earlier_form,
+    next_day,
+    now,
+    open_funded,
+    set_base_fee,
+)
 
-from hourglass import Workflow
-from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
+from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasDeposits, build_call
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.devtools.bench import template_service
-from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step, TemplateService
+from hourglass.cli.workflow.funding_forecast import review_funding
+from hourglass.devtools.bench.template_service import Step, TemplateService
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.status import is_deposit_low
-from hourglass.operations.declared.split import Needs, split_funding
-from hourglass.operations.payer import Payer
-from hourglass.operations.project.settings import load_project
 from hourglass.operations.review.forecast import Forecast, Service
 from hourglass.operations.review.funding_review import forecast_on_network
-from hourglass.operations.schedules.account import open_schedule_account
-from hourglass.operations.schedules.creating import (
-    ScheduleCreator,
-    WorkflowStartRules,
-    parse_sponsored_limits,
-)
-from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import DAY_S
 
 pytestmark = pytest.mark.processes
@@ -34,39 +32,10 @@ HOUR_S = 3_600
 
 
 @asynccontextmanager
-async def open_funded(folder: Path, template: str, gwei: float = 0.5) -> AsyncIterator[TemplateService]:
-    """Set a template up with the `funding` that it suggests, and advance to the start of a day."""
-
-    async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
-        needs = Needs(schedules=1, feeds=template == "price-oracle")
-        budget = split_funding(load_project(folder).funding, needs, payer.chain.chain_id).balance
-        vault, account = await AtCostVault.current(payer.chain), await open_schedule_account(payer)
-        await payer.send(vault.build_set_budget_call(budget.per_day, budget.deposit))
-        limits = parse_sponsored_limits(payer.network)
-        creator = await ScheduleCreator.for_balance(account, payer.address, workflow.name, limits)
-        return (await creator.create(WorkflowStartRules.from_workflow(workflow))).schedules[0].address
-
-    # Only the benchmark needs the costly traces that count storage slots.
-    with patch.multiple(
-        template_service, create_schedule=create_schedule, read_new_slots=AsyncMock(return_value=0)
-    ):
-        market = GasMarket(int(gwei * GWEI))
-        async with template_service.open_template_service(folder, template, market) as service:
-            await next_day(service)
+async def open_until_keeper(folder: Path, gwei: float = 0.5) -> AsyncIterator[TemplateService]:
+    with earlier_form():
+        async with open_funded(folder, "keeper", gwei) as service:
             yield service
-
-
-async def now(service: TemplateService) -> int:
-    return (await service.chain.head()).timestamp
-
-
-async def next_day(service: TemplateService) -> None:
-    await service.advance_to((await now(service) // DAY_S + 1) * DAY_S)
-
-
-async def set_base_fee(service: TemplateService, gwei: int) -> None:
-    service.market = GasMarket(gwei * GWEI)
-    await service.advance_to(await now(service) + 1)
 
 
 async def forecast_of(service: TemplateService) -> Forecast:
@@ -93,8 +62,10 @@ async def upkeep(service: TemplateService, after_s: int) -> None:
     await execution.finish(after_s)
 
 
-async def test_the_keeper_makes_the_forecast_actions_until_its_budget_is_spent(tmp_path: Path) -> None:
-    async with open_funded(tmp_path / "service", "keeper") as service:
+async def test_a_keeper_with_until_makes_the_forecast_actions_until_its_budget_is_spent(
+    tmp_path: Path,
+) -> None:
+    async with open_until_keeper(tmp_path / "service") as service:
         await upkeep(service, 60)  # The first execution creates storage that the others reuse.
         await next_day(service)
         found = await forecast_of(service)
@@ -114,7 +85,7 @@ async def test_the_keeper_makes_the_forecast_actions_until_its_budget_is_spent(t
 
 
 async def test_the_advised_budget_pays_for_an_action_and_the_next_start_at_100_gwei(tmp_path: Path) -> None:
-    async with open_funded(tmp_path / "service", "keeper") as service:
+    async with open_until_keeper(tmp_path / "service") as service:
         await fund(service, (await forecast_of(service)).advised_budget)
         await set_base_fee(service, 100)
         await upkeep(service, HOUR_S)
@@ -123,7 +94,31 @@ async def test_the_advised_budget_pays_for_an_action_and_the_next_start_at_100_g
         assert delivery.net_wei > -delivery.cost_wei / 3, "the balance paid for the delivery"
 
 
-@pytest.mark.parametrize("template", ["keeper", "price-oracle"])
+async def test_the_shipped_funding_pays_one_aggregator_for_actions_at_100_gwei(tmp_path: Path) -> None:
+    await assert_the_shipped_funding_acts_at_100_gwei(tmp_path / "service")
+
+
+async def test_one_aggregator_makes_the_forecast_actions_and_resumes_after_midnight(tmp_path: Path) -> None:
+    async with open_funded(tmp_path / "service", "keeper", gwei=20) as service:
+        execution, found = await service.start(), await forecast_of(service)
+        (forecast,) = review_funding(str(tmp_path / "service" / "workflow.py"), found, 1, None).as_json()[
+            "forwarders"
+        ]
+        done = 0
+        while await act(execution, 240):
+            done += 1
+        # The forecast allows for a more expensive upkeep, and for an absent operator.
+        assert (
+            12
+            < forecast["actions per day and aggregator"]
+            <= done
+            < 1.5 * forecast["actions per day and aggregator"]
+        )
+        await next_day(service)
+        assert await act(execution)
+
+
+@pytest.mark.parametrize("template", ["keeper", "security-monitor", "price-oracle"])
 async def test_the_forecast_knows_what_the_vault_demands_of_a_start(tmp_path: Path, template: str) -> None:
     async with open_funded(tmp_path / "service", template, gwei=20) as service:
         registered, creator = service.registered, service.registered.creator
@@ -146,7 +141,7 @@ async def test_the_forecast_knows_what_the_vault_demands_of_a_start(tmp_path: Pa
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("gwei", [0.5, 20])
 async def test_the_advised_budget_pays_for_work_every_five_minutes(tmp_path: Path, gwei: float) -> None:
-    async with open_funded(tmp_path / "service", "keeper", gwei) as service:
+    async with open_until_keeper(tmp_path / "service", gwei) as service:
         advised, day = (await forecast_of(service)).advised_budget, await now(service) // DAY_S
         await fund(service, advised, advised)
         for _ in range(DAY_S // 300):
@@ -157,16 +152,45 @@ async def test_the_advised_budget_pays_for_work_every_five_minutes(tmp_path: Pat
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("template", ["keeper", "security-monitor", "price-oracle", "yield"])
+@pytest.mark.parametrize("gwei", [0.5, 20])
+async def test_the_advised_gas_limit_pays_one_aggregator_for_an_action_every_five_minutes(
+    tmp_path: Path, gwei: float
+) -> None:
+    async with open_funded(tmp_path / "service", "keeper", gwei) as service:
+        creator, advised = service.registered.creator, (await forecast_of(service)).feed_advised_budget
+        account = await (await GasDeposits.of_sponsor(service.chain, creator)).account(creator)
+        author = TransactionSender(service.chain, service.deployment.admin)
+        if advised > account.per_day:
+            await author.send(
+                build_call(GAS_DEPOSITS, "setTerms", advised, account.max_gas_price, account.relayers)
+            )
+            await author.send(build_call(GAS_DEPOSITS, "deposit", creator, value_wei=advised))
+        assert (advised > account.per_day) == (gwei == 20), "the shipped funding suffices at the usual price"
+        execution, day = await service.start(), await now(service) // DAY_S
+        for _ in range(DAY_S // 300):
+            assert await act(execution)
+        assert await now(service) // DAY_S == day
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("template", ["keeper", "until", "security-monitor", "price-oracle", "yield"])
 async def test_a_template_runs_for_90_days_with_a_top_up_at_each_alert(tmp_path: Path, template: str) -> None:
-    async with open_funded(tmp_path / "service", template) as service:
+    folder = tmp_path / "service"
+    async with open_until_keeper(folder) if template == "until" else open_funded(folder, template) as service:
         initial, end, top_ups, count = await account_of(service), await now(service) + 90 * DAY_S, 0, 0
         assert not await runs_dry(service)
         while await now(service) < end:
             count += 1
             await set_base_fee(service, 100 if count % 30 == 0 else 1)
-            if template == "keeper":
+            if template == "until":
                 await upkeep(service, HOUR_S if count % 54 >= 30 else DAY_S)
+            elif template == "keeper":
+                execution = await service.start()
+                for day in range(4):
+                    await set_base_fee(service, 100 if (4 * count + day) % 30 == 0 else 1)
+                    assert await act(execution, 23 * HOUR_S)
+                await execution.finish(None)
             else:
                 # The treasury's checkpoint expires after four days.
                 await (await service.start()).finish(4 * DAY_S if template == "yield" else None)

@@ -21,6 +21,7 @@ from hourglass.cli.local.dev import SHUTDOWN_GRACE_S
 from hourglass.workflow.observation_limits import keys_that_fit
 
 app = typer.Typer()
+ACTION_COLUMNS = "gas per action", "gas with real nodes", "blocks from tick to effect"
 
 
 @app.command()
@@ -329,10 +330,12 @@ def gas(
     Every submitted result starts another phase. All operators sign each result unless the row says otherwise.
 
     Unless --contracts is given, also sends 30 days of transactions for each template that watches off-chain: starts,
-    results, deliveries and weekly payouts. One day's feed updates count 30 times. The gas after the Amsterdam fork is
-    calculated from the number of new storage slots. The last two tables show what each party has gained or paid after
-    the month, under the fees of `hourglass avs init --networks mainnet`: at --gas-price, and at base fees from 0.05 to
-    100 gwei.
+    results, deliveries, actions and weekly payouts. One day's feed updates count 30 times. The gas after the Amsterdam
+    fork is calculated from the number of new storage slots. The keeper also runs on real nodes, which shows the blocks
+    from a tick to its effect.
+
+    The last two tables show what each party has gained or paid after the month, under the fees of `hourglass avs init
+    --networks mainnet`: at --gas-price, and at base fees from 0.05 to 100 gwei.
     """
     rows = _run_benchmark(
         "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)
@@ -345,6 +348,10 @@ def gas(
             by_base_fee += _run_benchmark(
                 f"Playing them at a base fee of {gwei} gwei", monthly.measure_range(gwei)
             )
+        (keeper,) = (month for month in months if month["template"] == "keeper")
+        keeper |= _run_benchmark(
+            "Running the keeper on real nodes", _import_benchmark("action_blocks").measure()
+        )[0]
     if output is Format.json:
         for month in months:
             month["by base fee"] = [row for row in by_base_fee if row["template"] == month["template"]]
@@ -353,7 +360,12 @@ def gas(
         print_rows(output, "Gas", rows)
         if months:
             balances = [{"template": month.pop("template"), **month.pop("balances")} for month in months]
+            actions = [
+                {"template": balance["template"], **{name: month.pop(name, None) for name in ACTION_COLUMNS}}
+                for balance, month in zip(balances, months, strict=True)
+            ]
             print_rows(output, "Gas per month", months)
+            print_rows(output, "One action", [row for row in actions if row["gas per action"]])
             print_rows(output, f"Ether after a month at {gas_price:g} gwei", balances)
             print_rows(output, "Ether after a month, by base fee in gwei", by_base_fee)
 

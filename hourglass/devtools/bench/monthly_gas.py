@@ -23,15 +23,19 @@ from hourglass.devtools.bench.template_service import (
 )
 from hourglass.operations.review.monthly_costs import MONTH_DAYS, MONTH_S
 from hourglass.testing.story import LocalChain
+from hourglass.workflow.action_streams import OVERLAP_S
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.series import sends_calls
 
 MILLION, HOUR_S = 10**6, 3_600
 FEED_UPDATES_PER_DAY = 48
+ACTION_GOAL = 350_000
+"""The most gas that the keeper's action may take on average before the Amsterdam fork, with its upkeep."""
 BASE_FEES_GWEI = 0.05, 5, 100
 """The range in which every party must gain."""
 Provocation = Callable[[LocalChain, Mapping[str, Address], int], Awaitable[None]]
-"""Prepares the chain at the start of the execution with this number, so that the execution ends at an alarm."""
+"""Prepares the chain so that the alarm or the forwarded call with this number becomes due."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +53,15 @@ class Scenario:
     """The times between alarms, which repeat throughout the month. Each must be within the stream's timeout."""
     provoke: Provocation | None = None
     feed_updates_per_day: int = 0
+    call_gap_s: int = 0
+    """The time between the calls of a `watch`, or 0 for any other stream."""
+    has_small_pools: bool = False
+    """True if a week's earnings are worth less than their payout at 100 gwei. Gas then falls after the month."""
 
 
-async def _open_auction(chain: LocalChain, contracts: Mapping[str, Address], _: int) -> None:
-    await chain.send(contracts["Target"], "open(uint256)", HOUR_S, sender=2)
+async def open_auction(chain: LocalChain, contracts: Mapping[str, Address], _: int = 0) -> None:
+    """Make an upkeep of the keeper template due after a second."""
+    await chain.send(contracts["Target"], "open(uint256)", 1, sender=2)
 
 
 async def _swap_rates(chain: LocalChain, contracts: Mapping[str, Address], number: int) -> None:
@@ -64,7 +73,16 @@ async def _swap_rates(chain: LocalChain, contracts: Mapping[str, Address], numbe
 
 SCENARIOS = (
     Scenario("security-monitor", "no alarm", 7 * MILLION, 11 * MILLION, 0.19),
-    Scenario("keeper", "one upkeep a day", 42 * MILLION, 65 * MILLION, 0.05, (DAY_S,), _open_auction),
+    Scenario(
+        "keeper",
+        "one upkeep a day",
+        17 * MILLION,
+        22 * MILLION,
+        0.035,
+        provoke=open_auction,
+        call_gap_s=DAY_S,
+        has_small_pools=True,
+    ),
     Scenario(
         "price-oracle",
         "48 updates a day",
@@ -118,6 +136,15 @@ class Month:
             round(sum(weight * cost.new_slots for weight, cost in weighted)),
         )
 
+    @property
+    def gas_per_action(self) -> int | None:
+        """The gas that an action adds on average, or None if the month has none."""
+        alarm = Step.START, Step.STREAM_RESULT, Step.ACTION_RESULT, Step.DELIVERY
+        steps = alarm if self.scenario.alarm_gaps_s else (Step.FEED_UPDATE, Step.FORWARDED_CALL)
+        effects = (Step.DELIVERY, Step.FEED_UPDATE, Step.FORWARDED_CALL)
+        actions = sum(self.weights[step] * len(self.sent[step]) for step in effects)
+        return round(self.total(*steps).gas / actions) if actions else None
+
     def as_balances(self) -> dict[str, Any]:
         """Return the change in each party's funds, and the gas that the chain took, in ether.
 
@@ -148,6 +175,7 @@ class Month:
             "after the fork": total.gas + total.new_slots * (AMSTERDAM.slot - self.slot_gas),
             "settlements and refunds": 0,  # a healthy stream needs neither
             "claims": self.total(Step.PAYOUT).gas,
+            "gas per action": self.gas_per_action,
             "template": self.scenario.template,
             "balances": self.as_balances(),
         }
@@ -177,10 +205,12 @@ async def measure_month(scenario: Scenario, market: GasMarket, max_executions: i
     with TemporaryDirectory(prefix="hourglass-") as folder:
         async with open_template_service(Path(folder) / "service", scenario.template, market) as service:
             before = await _read_balances(service)
-            executions = MONTH_S / fmean(scenario.alarm_gaps_s or [service.stream.timeout_s])
+            executions = MONTH_S / fmean(scenario.alarm_gaps_s or [_period_s(service)])
             played = round(min(executions, max_executions or executions))
             for number in range(played):
                 await _play_execution(service, scenario, number)
+            if scenario.has_small_pools and not service.sent[Step.PAYOUT] and market.base_fee_wei > GWEI:
+                service.market = GasMarket.at_price(GWEI // 2)
             for _ in range(PUBLIC_DAYS // PAYOUT_DAYS):  # small pools wait for four weeks
                 await service.advance_to((await service.chain.head()).timestamp + WEEK_S)
                 await service.pay_out()
@@ -190,6 +220,11 @@ async def measure_month(scenario: Scenario, market: GasMarket, max_executions: i
     gains = _scale_gains(before, after, scale, service.sent[Step.FEED_UPDATE])
     weights = dict.fromkeys(Step, scale) | {Step.FEED_UPDATE: MONTH_DAYS}
     return Month(scenario, service.sent, weights, prices.slot, gains)
+
+
+def _period_s(service: TemplateService) -> int:
+    """Return the time between the starts of executions without an alarm."""
+    return service.stream.timeout_s - OVERLAP_S * sends_calls(service.stream)
 
 
 async def _read_balances(service: TemplateService) -> Balances:
@@ -221,7 +256,12 @@ def _scale_gains(before: Balances, after: Balances, scale: float, updates: Seque
 async def _play_execution(service: TemplateService, scenario: Scenario, number: int) -> None:
     await service.renew_weekly_table()
     execution = await service.start()
-    if scenario.provoke is not None:
+    if scenario.provoke is not None and scenario.call_gap_s:
+        calls = _period_s(service) // scenario.call_gap_s
+        for call in range(calls):
+            await scenario.provoke(service.local, service.contracts, number * calls + call)
+            await execution.forward_calls(call * scenario.call_gap_s + scenario.call_gap_s // 2)
+    elif scenario.provoke is not None:
         await scenario.provoke(service.local, service.contracts, number)
     if number == 0:
         await execution.update_feed(scenario.feed_updates_per_day)

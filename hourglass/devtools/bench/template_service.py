@@ -4,7 +4,7 @@ The workflow, its handlers, the contracts and the schedule are those of a new pr
 ticks would take a month: the benchmark signs only the ticks that reach the chain.
 """
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
@@ -39,6 +39,7 @@ from hourglass.cli.local.feeds import register_with_feeds
 from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
 from hourglass.extensions.fees.calls import PayOut
@@ -64,6 +65,7 @@ from hourglass.testing.deployment import (
 )
 from hourglass.testing.handlers import context_for
 from hourglass.testing.story import LocalChain
+from hourglass.workflow.action_streams import complete_value
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import ChainReader
@@ -71,8 +73,9 @@ from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.series import TickSchedule, depth_of, sends_calls, tick_schedule_of
 from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.tick_depth import read_delay_s
 from hourglass.workflow.value_codecs import INT
 
 PROTOCOL_RECIPIENT = Address(b"\x7e" * 20)
@@ -92,6 +95,7 @@ class Step(Enum):
     ACTION_RESULT = auto()
     DELIVERY = auto()
     FEED_UPDATE = auto()
+    FORWARDED_CALL = auto()
     PAYOUT = auto()
 
 
@@ -127,14 +131,14 @@ class Sent(NamedTuple):
 
 @dataclass(slots=True)
 class TemplateService:
-    """A deployed project whose first phase is a stream, and whose other phases act on the stream's alarm."""
+    """A deployed project whose first phase is a stream. Its ticks act, or its other phases act on its alarm."""
 
     anvil: Anvil
     deployment: Deployment
     chain: EvmChain
     workflow: Workflow
     stream: PhaseDefinition
-    """The first phase, with its declared feed as its consumer."""
+    """The first phase, with its declared feed or its forwarder as its consumer."""
     registered: RegisteredWorkflow
     contracts: Mapping[str, Address]
     schedules: EvmSchedules
@@ -234,6 +238,7 @@ class TemplateService:
                 continue
             shared_wei, _ = await self.vault.read("sharedFunds")
             size, price_wei = len(members.operators), self.sent[Step.START][-1].price_wei
+            price_wei = min(price_wei, self.market.max_price_wei)
             if judge_payout(pool, size, call.used_gas, price_wei, now, shared_wei=shared_wei) is Verdict.PAY:
                 await self.send(Step.PAYOUT, call)
 
@@ -245,7 +250,7 @@ class TemplateService:
 
 @dataclass(slots=True)
 class Execution:
-    """An execution in which all operators sign every tick."""
+    """An execution in which all operators sign every tick, unless `absent` lists them."""
 
     service: TemplateService
     id: ExecutionId
@@ -253,23 +258,46 @@ class Execution:
     """The stream's phase."""
     table: OperatorTable
     ticks: TickSchedule
+    absent: Collection[Address] = ()
+    """The operators that do not sign the ticks for a feed or a forwarder."""
 
     async def update_feed(self, updates: int) -> None:
         """Send this many updates to the stream's feed within one day, each reimbursed by the gas deposit."""
-        service, creator = self.service, self.service.registered.creator
-        number = await service.deliveries.get_execution_number(self.id)
         for update in range(1, updates + 1):
-            assert service.stream.consumer is not None
             tick = Tick(update * DAY_S // updates // self.ticks.interval_s)
-            await service.advance_to(self.ticks.due_time(tick))
-            signed = self._tick_value(tick, INT.encode(PRICE + update % 2 * PRICE_STEP))
-            certificate = self._certify(FIRST_PHASE, self.view, signed.encode(), tick).encode()
-            proof = StreamProof(
-                1, number, service.schedule, self.view.attempt, tick, ROUND_0, signed, certificate
+            proof = await self._prove(tick, INT.encode(PRICE + update % 2 * PRICE_STEP))
+            await self.relay(Step.FEED_UPDATE, proof)
+
+    async def certify_calls(self, after_s: int) -> StreamProof:
+        """Run the `watch` at the first tick after this many seconds, and return the proof of its calls."""
+        service, tick = self.service, Tick(1 + after_s // self.ticks.interval_s)
+        await service.advance_to(self.ticks.due_time(tick) - read_delay_s(depth_of(service.stream)))
+        if not (value := await self._run_handler(service.workflow.phases[FIRST_PHASE], {})):
+            raise RuntimeError(
+                f"`{service.stream.name}` returned no call, although the scenario made one due"
             )
-            arguments = creator, service.stream.consumer.account, proof.encode()
-            call = gas_deposits.build_call(gas_deposits.GAS_DEPOSITS, "updateFeed", *arguments)
-            await service.send(Step.FEED_UPDATE, ReimbursedFeedUpdate(call.to, call.data))
+        return await self._prove(tick, value)
+
+    async def forward_calls(self, after_s: int) -> None:
+        """Send the calls of the first tick after this many seconds, reimbursed by the gas deposit."""
+        await self.relay(Step.FORWARDED_CALL, await self.certify_calls(after_s))
+
+    async def _prove(self, tick: Tick, value: bytes) -> StreamProof:
+        """Advance to a tick, and return the proof of its value."""
+        service, signed = self.service, self._tick_value(tick, value)
+        await service.advance_to(self.ticks.due_time(tick))
+        number = await service.deliveries.get_execution_number(self.id)
+        certificate = self._certify(FIRST_PHASE, self.view, signed.encode(), tick, self.absent).encode()
+        return StreamProof(1, number, service.schedule, self.view.attempt, tick, ROUND_0, signed, certificate)
+
+    async def relay(self, step: Step, proof: StreamProof) -> None:
+        """Send a tick to the stream's consumer through the gas deposit."""
+        service, consumer = self.service, self.service.stream.consumer
+        assert consumer is not None
+        arguments = service.registered.creator, consumer.account, proof.encode()
+        call = gas_deposits.build_call(gas_deposits.GAS_DEPOSITS, "updateFeed", *arguments)
+        min_gas = consumer.gas_limit + OVERHEAD_GAS if self.ticks.sends_calls else 0
+        await service.send(step, ReimbursedFeedUpdate(call.to, call.data, min_gas=min_gas))
 
     async def finish(self, alarm_after_s: int | None) -> None:
         """Run to the stream's last tick, or to an alarm after this many seconds, and act on the alarm."""
@@ -279,8 +307,9 @@ class Execution:
         )
         await service.advance_to(self.ticks.due_time(last))
         await service.pay_out()
-        quiet = INT.encode(0 if self.ticks.until else PRICE)
-        value = await self._run_handler(stream, {}) if self.ticks.until else quiet
+        is_checking = self.ticks.until or self.ticks.sends_calls
+        quiet = b"" if self.ticks.sends_calls else INT.encode(0 if self.ticks.until else PRICE)
+        value = await self._run_handler(stream, {}) if is_checking else quiet
         if (value != quiet) != (alarm_after_s is not None):
             raise RuntimeError(
                 f"`{stream.name}` returned 0x{value.hex()}, which the scenario does not expect"
@@ -301,7 +330,7 @@ class Execution:
             head.number, head.timestamp, ChainReads(ReadPoint(chain, at, known_header=head), inf)
         )
         context = replace(context_for(phase, results=results), reader=reader)
-        return phase.value_type.encode(await phase.handler(context))
+        return phase.value_type.encode(await complete_value(phase, context, await phase.handler(context)))
 
     async def _act(self, phase: Phase[Any], result: bytes) -> None:
         service = self.service
@@ -332,13 +361,21 @@ class Execution:
         signature = self._certify(FIRST_PHASE, self.view, signed, tick).signature_bytes
         return CertifiedTick(tick, ROUND_0, signed, encode_bitmap(range(size), size), signature)
 
-    def _certify(self, phase: PhaseIndex, view: PhaseView, result: bytes, tick: int = 0) -> Certificate:
+    def _certify(
+        self,
+        phase: PhaseIndex,
+        view: PhaseView,
+        result: bytes,
+        tick: int = 0,
+        absent: Collection[Address] = (),
+    ) -> Certificate:
         chain, backend = self.service.chain, default_backend()
         slot = Slot(chain.chain_id, chain.state_machine, self.id, phase, view.attempt, Tick(tick), ROUND_0)
         message = phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
         signatures = {
             operator: sign(key, self.table.digest(message), backend)
             for operator, key in zip(self.service.operators, KEYS, strict=True)
+            if operator not in absent
         }
         return certify(self.table, message, signatures, backend)
 
@@ -406,12 +443,18 @@ async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
 
 
 async def _reimburse_aggregators(payer: Payer, service: TemplateService, relayers: Sequence[Address]) -> None:
-    """Pay for deliveries and feed updates as the guides advise. The reimbursements take gas too."""
+    """Pay for deliveries, feed updates and forwarded calls as the guides advise. The reimbursements take gas too."""
     await payer.send(service.vault.build_sponsor_call([service.deliveries.address]))
-    if (feed := service.stream.consumer) is None:
-        return
+    if service.stream.consumer is not None:
+        await cover_consumer(payer, service.stream, relayers)
+
+
+async def cover_consumer(payer: Payer, stream: PhaseDefinition, relayers: Sequence[Address]) -> None:
+    """Open a gas deposit that pays these relayers for the stream's feed or forwarder."""
+    assert stream.consumer is not None
     await deploy_if_missing(payer.chain, payer.sender, load_contract(gas_deposits.CONTRACT).bytecode)
     build = partial(gas_deposits.build_call, gas_deposits.GAS_DEPOSITS)
     await payer.send(build("deposit", payer.address, value_wei=DEPOSIT_WEI))
     await payer.send(build("setTerms", DEPOSIT_WEI, MAX_GAS_PRICE_WEI, relayers))
-    await payer.send(build("setTarget", feed.account, DEFAULT_MAX_GAS, MIN_UPDATE_INTERVAL_S))
+    interval_s = 0 if sends_calls(stream) else MIN_UPDATE_INTERVAL_S
+    await payer.send(build("setTarget", stream.consumer.account, DEFAULT_MAX_GAS, interval_s))

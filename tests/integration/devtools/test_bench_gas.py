@@ -5,6 +5,7 @@ from pathlib import Path
 from statistics import fmean
 
 import pytest
+from bench_keepers import KEEPER, UNTIL_KEEPER, earlier_form
 from margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
 
 from hourglass.chain.fees.measured_gas import SPONSORED_START
@@ -12,10 +13,10 @@ from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.devtools.bench.gas import measure
 from hourglass.devtools.bench.gas_meter import count_new_slots
-from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_month
+from hourglass.devtools.bench.monthly_gas import ACTION_GOAL, SCENARIOS, Scenario, measure_month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
 from hourglass.errors import ConfigError
-from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, FEED_UPDATE, SET_CONSUMER
+from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER, FEED_UPDATE, SET_CONSUMER
 from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
@@ -50,9 +51,12 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
 
 @pytest.mark.processes
 async def test_everybody_earns_from_a_keeper_at_both_ends_of_the_range_of_gas_prices() -> None:
-    (keeper,) = (scenario for scenario in SCENARIOS if scenario.template == "keeper")
     for market in (CHEAPEST, DEAREST):
-        assert_everybody_gains_but_not_by_sending(await measure_month(keeper, market, max_executions=7))
+        assert_everybody_gains_but_not_by_sending(await measure_month(KEEPER, market, max_executions=3))
+        with earlier_form():
+            assert_everybody_gains_but_not_by_sending(
+                await measure_month(UNTIL_KEEPER, market, max_executions=7)
+            )
 
 
 @pytest.mark.processes
@@ -80,6 +84,13 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     measured_gas = month.total(*set(Step) - {Step.PAYOUT, Step.DELIVERY}).gas
     if scenario.alarm_gaps_s:
         expected = MONTH_S / fmean(scenario.alarm_gaps_s) * (estimate.action.gas - DELIVER.gas)
+    elif scenario.call_gap_s:
+        assert month.gas_per_action <= ACTION_GOAL
+        assert month.total().gas <= scenario.goal
+        assert month.weights[Step.FORWARDED_CALL] * len(month.sent[Step.FORWARDED_CALL]) == MONTH_DAYS
+        # The constant excludes the upkeep's own gas.
+        assert 0 < month.gas_per_action - ACTION.gas < 25_000
+        expected = estimate.idle.gas + MONTH_DAYS * estimate.action.gas
     else:
         beyond_heartbeats = max(0, scenario.feed_updates_per_day - 24) * MONTH_DAYS
         expected = estimate.idle.gas + beyond_heartbeats * estimate.action.gas

@@ -1,0 +1,154 @@
+"""The keeper in the benchmark's harness: in its earlier form, and with the funding that the template ships."""
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import AsyncMock, patch
+
+from earlier_templates import write_guarded_upkeep_project
+
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.streams import ProvenStreamValue
+from hourglass import Consumer, Workflow
+from hourglass.certificate.certification import decode_certificate
+from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.transactions.measured_gas import max_certificate_gas
+from hourglass.cli.local.funding import fund_workflow
+from hourglass.common.keccak import keccak
+from hourglass.devtools.bench import template_service
+from hourglass.devtools.bench.monthly_gas import MILLION, SCENARIOS, open_auction
+from hourglass.devtools.bench.template_service import GWEI, Execution, GasMarket, Step, TemplateService
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.settings import load_project
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import (
+    ScheduleCreator,
+    WorkflowStartRules,
+    parse_sponsored_limits,
+)
+from hourglass.workflow import abi
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import DAY_S
+
+(KEEPER,) = (scenario for scenario in SCENARIOS if scenario.template == "keeper")
+UNTIL_KEEPER = replace(
+    KEEPER,
+    goal=42 * MILLION,
+    goal_after_fork=65 * MILLION,
+    goal_ether=0.05,
+    alarm_gaps_s=(DAY_S,),
+    call_gap_s=0,
+    has_small_pools=False,
+)
+"""The month of the earlier form, which `earlier_form` must put in the template's place."""
+
+
+@contextmanager
+def earlier_form() -> Iterator[None]:
+    """Make the benchmark deploy the keeper with `until=` and a `GuardedUpkeep`, as existing projects have it."""
+    with patch.object(
+        template_service, "write_project", lambda folder, _: write_guarded_upkeep_project(folder)
+    ):
+        yield
+
+
+@asynccontextmanager
+async def open_funded(folder: Path, template: str, gwei: float = 0.5) -> AsyncIterator[TemplateService]:
+    """Set a template up with the `funding` that it suggests, and advance to the start of a day."""
+
+    async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
+        vault, account = await AtCostVault.current(payer.chain), await open_schedule_account(payer)
+        await fund_workflow(payer, vault, workflow, load_project(folder), (), 0)
+        limits = parse_sponsored_limits(payer.network)
+        creator = await ScheduleCreator.for_balance(account, payer.address, workflow.name, limits)
+        return (await creator.create(WorkflowStartRules.from_workflow(workflow))).schedules[0].address
+
+    # Only the benchmark needs the costly traces that count storage slots.
+    mocks = {"create_schedule": create_schedule, "read_new_slots": AsyncMock(return_value=0)}
+    with patch.multiple(template_service, **mocks, cover_consumer=AsyncMock()):
+        market = GasMarket(int(gwei * GWEI))
+        async with template_service.open_template_service(folder, template, market) as service:
+            await next_day(service)
+            yield service
+
+
+async def now(service: TemplateService) -> int:
+    return (await service.chain.head()).timestamp
+
+
+async def next_day(service: TemplateService) -> None:
+    await service.advance_to((await now(service) // DAY_S + 1) * DAY_S)
+
+
+async def set_base_fee(service: TemplateService, gwei: int) -> None:
+    service.market = GasMarket(gwei * GWEI)
+    await service.advance_to(await now(service) + 1)
+
+
+async def act(execution: Execution, after_s: int = 120, *, is_overtaken: bool = False) -> bool:
+    """Make an upkeep due, and give its tick to one aggregator's feed job. Return True if the job has sent it.
+
+    An overtaken upkeep finds that somebody else has closed the auction, so it frees no storage.
+    """
+    service, target = execution.service, execution.service.contracts["Target"]
+    closed, relayer = (
+        await service.local.call(target, "closedCount()(uint256)"),
+        service.aggregators[0].address,
+    )
+    await open_auction(service.local, service.contracts)
+    proof = await execution.certify_calls(await now(service) + after_s - execution.view.started_at)
+    if is_overtaken:
+        await service.local.send(
+            target, "performUpkeep(bytes)", abi.encode(["uint256[]"], [[closed]]), sender=2
+        )
+        await service.advance_to(await now(service) + 1)
+
+    async def consumer_of(*_: object) -> Consumer | None:
+        return service.stream.consumer
+
+    async def send(call: Call) -> Receipt:
+        return await service.send(Step.FORWARDED_CALL, call)
+
+    work = StreamFeedWork(
+        turns=LeaderRotation(relayer, allowlist=(relayer,)),
+        chain=service.chain,
+        consumer_of=consumer_of,
+        send=send,
+        sender=relayer,
+        creators=frozenset(),
+        reimbursements=Reimbursements(service.chain, relayer),
+    )
+    key, sent = (service.registered.workflow_id, 0, keccak(b"")), len(service.sent[Step.FORWARDED_CALL])
+    allowance = max_certificate_gas(
+        decode_certificate(execution.table, proof.certificate), len(service.operators)
+    )
+    creator, interval_s = service.registered.creator, execution.ticks.interval_s
+    value = ProvenStreamValue(
+        execution.id, "upkeep", proof, creator, interval_s, None, allowance, sends_calls=True
+    )
+    work.on_value_certified(key, value)
+    await work.process_item(work.feeds[key])
+    has_sent = len(service.sent[Step.FORWARDED_CALL]) > sent
+    assert (await service.local.call(target, "closedCount()(uint256)") > closed) == (has_sent or is_overtaken)
+    return has_sent
+
+
+async def assert_the_shipped_funding_acts_at_100_gwei(folder: Path) -> None:
+    """One of two aggregators is down, and two operators are absent for the first time."""
+    async with open_funded(folder, "keeper") as service:
+        await set_base_fee(service, 100)
+        execution = await service.start()
+        execution.absent = service.operators[:2]
+        assert await act(execution)
+        execution.absent = ()
+        await next_day(service)
+        assert await act(execution, is_overtaken=True)
+        for sent in service.sent[Step.FORWARDED_CALL]:
+            assert 0 <= sent.net_wei < sent.cost_wei / 20, "the aggregator gets its gas back, and little more"
+        # The successor starts while this execution still holds its lock.
+        await service.start()
+        assert await service.vault.escrow(execution.id) is not None
