@@ -118,6 +118,12 @@ func (c *chain) setBalance(who common.Address, wei *uint256.Int) {
 	c.state.Finalise(c.config.Rules(header.Number, true, header.Time))
 }
 
+func (c *chain) setStorage(who common.Address, slot, value common.Hash) {
+	c.state.SetState(who, slot, value)
+	header := c.head().header
+	c.state.Finalise(c.config.Rules(header.Number, true, header.Time))
+}
+
 // sender is who signed a transaction that was checked when it came.
 func (c *chain) sender(tx *types.Transaction) common.Address {
 	from, _ := types.Sender(types.LatestSigner(c.config), tx)

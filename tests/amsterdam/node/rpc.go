@@ -188,6 +188,9 @@ func (c *chain) steer(r *request) (any, error) {
 		}
 		c.setBalance(r.address(0), uint256.MustFromBig(wei))
 		return nil, nil
+	case "anvil_setStorageAt":
+		c.setStorage(r.address(0), common.HexToHash(r.text(1)), common.HexToHash(r.text(2)))
+		return true, nil
 	case "anvil_setNextBlockBaseFeePerGas":
 		c.baseFee = r.number(0)
 		return nil, nil
