@@ -377,7 +377,7 @@ async def _print_workflow_events(
 
 
 def _print_with_time(message: str) -> None:
-    out.print(parse_markup(f"[dim]{datetime.now():%H:%M:%S}[/dim]  {message}"))
+    out.print(parse_markup(f"[dim]{datetime.now():%H:%M:%S}[/dim]  {message}"), soft_wrap=True)
 
 
 def _print_handler_text(text: str) -> None:
