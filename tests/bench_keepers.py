@@ -138,15 +138,20 @@ async def act(execution: Execution, after_s: int = 120, *, is_overtaken: bool = 
 
 
 async def assert_the_shipped_funding_acts_at_100_gwei(folder: Path) -> None:
-    """One of two aggregators is down, and two operators are absent for the first time."""
+    """One of two aggregators is down, and operators are absent for the first time: one at 100 gwei, then two at 50."""
     async with open_funded(folder, "keeper") as service:
-        await set_base_fee(service, 100)
         execution = await service.start()
-        execution.absent = service.operators[:2]
+        await set_base_fee(service, 100)
+        execution.absent = service.operators[1:2]
         assert await act(execution)
-        execution.absent = ()
         await next_day(service)
+        execution.absent = ()
         assert await act(execution, is_overtaken=True)
+        await next_day(service)
+        await set_base_fee(service, 50)
+        execution.absent = service.operators[0:3:2]
+        assert await act(execution)
+        await set_base_fee(service, 100)
         for sent in service.sent[Step.FORWARDED_CALL]:
             assert 0 <= sent.net_wei < sent.cost_wei / 20, "the aggregator gets its gas back, and little more"
         # The successor starts while this execution still holds its lock.

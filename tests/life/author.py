@@ -26,7 +26,7 @@ from hourglass.workflow.schedules import occurrences_per_day
 from hourglass.workflow.watching import is_watcher
 from life import oracle
 from life.feed import GasDeposit
-from life.forwarder import ACTION_GAS, SPARE_GAS
+from life.forwarder import ACTION_GAS
 from life.launch import BLOCK_S, DAY, FEES, GWEI, HOUR, MINUTE
 from life.nodes import AGGREGATOR_ACCOUNTS
 
@@ -203,9 +203,7 @@ class Author:
                 default_reserve_wei(budget.deposit // 2, 0) if budget.reserve is None else budget.reserve,
             )
             if self.world.service.forwarder is not None:
-                deposit = replace(
-                    deposit, interval_s=0, reserve=0, update_gas=ACTION_GAS, spare_gas=SPARE_GAS
-                )
+                deposit = replace(deposit, interval_s=0, reserve=0, update_gas=ACTION_GAS)
             self.chain.set_models({GAS_DEPOSITS: deposit})
 
     def _call(self, contract, address, function, *arguments, value_wei=0):

@@ -52,8 +52,7 @@ class Endpoint(DistantChain):
         """Estimate an update at the gas that the deposit charges, because aggregators check its limits against that."""
         default = await DistantChain.estimate_gas(self, call, sender, after_pool)
         is_update = getattr(call, "to", None) == GAS_DEPOSITS
-        deposit = self.visible_state.models.get(GAS_DEPOSITS)
-        return deposit.update_gas + deposit.spare_gas if is_update else default
+        return self.visible_state.models[GAS_DEPOSITS].update_gas if is_update else default
 
     def _state_at(self, block):
         if block.number <= self.ledger.head.number - STATE_BLOCKS:

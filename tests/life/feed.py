@@ -130,8 +130,6 @@ class GasDeposit:
     reserve_used: int = 0
     reserve_used_on: int = 0
     update_gas: int = UPDATE_GAS
-    spare_gas: int = 0
-    """The gas that an estimate includes, although the call does not use it."""
     paid_at: int = 0
     spent: dict = field(default_factory=dict)
     """The wei paid, by day and relayer."""

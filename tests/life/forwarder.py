@@ -9,13 +9,10 @@ from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.operations.review.action_costs import CONSUMER_GAS
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.workflow.actions import decode_action
-from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from life.feed import Feed, encode_view
 from life.launch import OPERATOR_SET
 
 ACTION_GAS = ACTION.gas + CONSUMER_GAS
-SPARE_GAS = DEFAULT_CONSUMER_GAS * 64 // 63 - CONSUMER_GAS
-"""The rest of the calls' gas limit, which the forwarder requires too."""
 
 
 @dataclass(frozen=True)

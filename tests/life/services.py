@@ -17,6 +17,7 @@ from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.stream_feed import prices_in
 from hourglass.project.contract_addresses import placeholder_address
 from hourglass.testing.fakes.chain.at_cost.state import RESULT_GAS, START_GAS
@@ -30,7 +31,7 @@ from life import oracle
 from life.author import ACCOUNT
 from life.chain import now
 from life.feed import UPDATE_GAS, Feed
-from life.forwarder import ACTION_GAS, SPARE_GAS, Forwarder
+from life.forwarder import ACTION_GAS, Forwarder
 from life.launch import DAY, GWEI, HOUR, MINUTE, OPERATOR_SET, UNTIL_KEEPER, load_template
 from life.oracle import Work
 
@@ -267,7 +268,9 @@ class Keeper(UntilKeeper):
         # At the usual gas price, the template's funding must suffice, also for one aggregator.
         if deposit is None or not self.world.author.has_seen_spike_today:
             return
-        needed_wei = (ACTION_GAS + SPARE_GAS) * self._gas_price * (100 + COST_MARGIN_PERCENT) // 100
+        # Without a need, only the forwarder's own gas is known.
+        gas = ACTION_GAS if self.outstanding else ACTION.gas
+        needed_wei = gas * self._gas_price * (100 + COST_MARGIN_PERCENT) // 100
         relayers = [each.address for each in self.world.aggregators if each.is_online or not self.outstanding]
         if relayers and all(deposit.available(time, relayer) < needed_wei for relayer in relayers):
             yield oracle.GAS_UNPAID

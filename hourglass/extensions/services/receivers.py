@@ -134,15 +134,12 @@ class ReceiverReader:
         for obstacle in filter(None, probes):
             yield obstacle
         uses_deposit = not receiver.is_pulled and (receiver.feed is not None or not self._is_source)
-        if uses_deposit and (
-            refusal := await self._gas_refusal(receiver.address if receiver.feed else self.deliveries)
-        ):
+        # A rare need would show too late that the deposit cannot pay for an action.
+        least_gas = ACTION.gas if sends_calls(self.latest.definition.phases[receiver.phase]) else 0
+        target = receiver.address if receiver.feed else self.deliveries
+        if uses_deposit and (refusal := await self._gas_refusal(target, least_gas)):
             reason = Reason.FEED_UNPAID if receiver.feed else Reason.DELIVERY_UNPAID
             yield Obstacle(reason, f"Nothing pays for the next call to {where}. {refusal}")
-        elif sends_calls(self.latest.definition.phases[receiver.phase]) and (
-            refusal := await self._action_refusal(receiver)
-        ):
-            yield Obstacle(Reason.FEED_UNPAID, f"Nothing pays for the next action of {where}. {refusal}")
 
     async def _find_doomed_run(
         self, receiver: Receiver, guard: Address | None, policy: Address | None
@@ -185,24 +182,7 @@ class ReceiverReader:
         deposits = await GasDeposits.of_sponsor(self.window.chain, self.latest.creator)
         return bool((await deposits.target(self.latest.creator, target)).max_gas)
 
-    async def _action_refusal(self, receiver: Receiver) -> str:
-        """Return why the gas deposit is too small for an action. A rare need would show that only when it is late."""
-        chain, creator = self.window.chain, self.latest.creator
-        consumer = await self._consumer_of(self.latest, receiver.phase)
-        if consumer is None or not receiver.is_paid:
-            return ""
-        needed, most = ACTION.gas + consumer.gas_limit * 64 // 63, 0
-        account = await (await GasDeposits.of_sponsor(chain, creator)).account(creator)
-        for relayer in account.relayers or (ZERO_ADDRESS,):
-            offer = await Reimbursements(chain, relayer).offer(creator, receiver.address, is_feed=True)
-            if (most := max(most, offer.max_gas)) >= needed:
-                return ""
-        return (
-            f"An action needs up to {needed:,} gas, but at the current gas price, the gas deposit pays an aggregator "
-            f"for only {most:,} more today."
-        )
-
-    async def _gas_refusal(self, target: Address) -> str:
+    async def _gas_refusal(self, target: Address, least_gas: int) -> str:
         """Return why the author's gas deposit would not pay. Without a deposit, an aggregator may pay by agreement."""
         chain, creator = self.window.chain, self.latest.creator
         deposits = await GasDeposits.of_sponsor(chain, creator)
@@ -210,9 +190,18 @@ class ReceiverReader:
             return ""
         account = await deposits.account(creator)
         relayer = next(iter(account.relayers), ZERO_ADDRESS)
-        return evaluate_terms(
-            account, settings, relayer, await chain.fees(), self.window.head.timestamp
-        ).refusal
+        offer = evaluate_terms(account, settings, relayer, await chain.fees(), self.window.head.timestamp)
+        # Some relayer's share is at least an equal part of what is left.
+        if offer.refusal or offer.max_gas >= least_gas * max(1, len(account.relayers)):
+            return offer.refusal
+        shares = [Reimbursements(chain, each) for each in account.relayers or (relayer,)]
+        most = max([(await each.offer(creator, target, is_feed=True)).max_gas for each in shares])
+        if most >= least_gas:
+            return ""
+        return (
+            f"An action needs over {least_gas:,} gas, but at the current gas price, the gas deposit pays an "
+            f"aggregator for only {most:,} more today."
+        )
 
     # ── Consumers ─────────────────────────────────────────────────────────────────────────────────────
 

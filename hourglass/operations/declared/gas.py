@@ -30,7 +30,7 @@ from hourglass.operations.gas_reserves import (
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import ActionCosts
 from hourglass.operations.review.action_review import ActionReview
-from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS, PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.schedules import DAY_S
@@ -292,7 +292,8 @@ class _GasPlanner:
         )
         max_gas, interval_s = budget.max_gas or target.max_gas or DEFAULT_MAX_GAS, target.interval_s
         if contract.call_gas and budget.max_gas is None:
-            max_gas = max(max_gas, contract.call_gas + DEFAULT_MAX_GAS - DEFAULT_CONSUMER_GAS)
+            # Absent operators alone can use up the default.
+            max_gas = max(max_gas, DEFAULT_MAX_GAS + contract.call_gas)
         if contract.is_feed and budget.interval_s is not None:
             interval_s = budget.interval_s
         elif contract.is_feed and not target.max_gas:

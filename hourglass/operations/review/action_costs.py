@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Self
 
+from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT
 from hourglass.chain.transactions.measured_gas import NON_SIGNER
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
@@ -20,6 +21,8 @@ BUSY_GAP_S = 300
 CONSUMER_GAS = 100_000
 """The gas that a consumer or a forwarded call is assumed to use."""
 RELAYER_SHARES = 2
+FIRST_TIME_GAS = NON_SIGNER.gas_at_prices(AMSTERDAM) + 2 * AMSTERDAM.slot
+"""The storage, after the Amsterdam fork, for one absent operator and for a first action."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,14 +31,15 @@ class ActionCosts:
 
     gas: int
     reserved_gas: int
-    """The gas that an aggregator needs left before an action: the calls' whole limit, and one absent operator."""
+    """The gas that an aggregator needs left, with its margin, for a first action that uses half of its gas limit."""
     busy_day_gas: int
 
     @classmethod
     def of(cls, phase: PhaseDefinition, forwarder: Consumer) -> Self:
         """Return the costs of one `watch`."""
         gas = ACTION.gas + min(forwarder.gas_limit, CONSUMER_GAS)
-        reserved_gas = ACTION.gas + forwarder.gas_limit + NON_SIGNER.gas_at_prices(AMSTERDAM)
+        most_gas = max(gas, ACTION.gas + forwarder.gas_limit // 2) + FIRST_TIME_GAS
+        reserved_gas = most_gas * (100 + COST_MARGIN_PERCENT) // 100
         return cls(gas, reserved_gas, gas * max(1, DAY_S // max(BUSY_GAP_S, interval_of(phase))))
 
     @classmethod

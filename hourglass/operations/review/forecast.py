@@ -140,8 +140,11 @@ def forecast(
         update_gas * DAY_S // BUSY_GAP_S * dear.gas_price, max(heartbeats_gas, update_gas) * spike.gas_price
     )
     forwarders = find_action_costs(service.definition for service in services)
+    gas_limit = round(feed_budget * ADVICE_MARGIN)
     if costs := forwarders.get(None):
-        feed_budget += max(costs.busy_day_wei(dear.gas_price), costs.least_wei(spike.gas_price))
+        # The amount for a spike already allows for an absent operator.
+        busy_wei = round(costs.busy_day_wei(dear.gas_price) * ADVICE_MARGIN)
+        gas_limit += max(busy_wei, costs.least_wei(spike.gas_price))
     # Nothing is spent before an idle day's first start, unless the day has several.
     idle_starts = sum(load.idle_starts for load in loads)
     return Forecast(
@@ -155,7 +158,7 @@ def forecast(
         spike.balance(loads),
         heartbeats_gas * now.gas_price,
         max(load.action.feed_gas for load in loads) * now.gas_price,
-        round_up(round(feed_budget * ADVICE_MARGIN)),
+        round_up(gas_limit),
         (default_event_limit(tariff.storage),) * sum(service.event_schedules for service in services),
         EVENT_START.gas_at_prices(tariff.storage) * now.gas_price,
         all(service.event_schedules and not service.schedules for service in services),

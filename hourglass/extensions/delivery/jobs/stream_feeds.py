@@ -385,10 +385,11 @@ class StreamFeedWork(Work[TrackedFeed]):
         creator, kind = tracked.value.creator, UrgentFeedUpdate if is_urgent else ReimbursedFeedUpdate
         function = "updateFeedFromReserve" if is_urgent else "updateFeed"
         paid = build_call(offer.deposits, function, creator, feed.account, proof.encode())
-        if not (refusal := await self.reimbursements.refusal(offer, paid)):
-            call = kind(
-                paid.to, paid.data, is_allowlisted=creator in self.creators, sponsor=creator, min_gas=min_gas
-            )
+        call = kind(
+            paid.to, paid.data, is_allowlisted=creator in self.creators, sponsor=creator, min_gas=min_gas
+        )
+        # A plain call's estimate is its least gas limit. For a forwarder, the deposit pays only the part that is used.
+        if not (refusal := await self.reimbursements.refusal(offer, call if min_gas else paid)):
             await self._send(tracked, call, proof)
         return refusal
 
