@@ -32,7 +32,7 @@ from hourglass.workflow.abi_signatures import (
     parse_function_signature,
 )
 from hourglass.workflow.calls import Contract
-from hourglass.workflow.chain_reads import ContractError, Transaction
+from hourglass.workflow.chain_reads import ContractError, Transaction, to_slot
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, to_address
 
 ContractSpec = int | Mapping[Any, Any] | Callable[[int], int | Mapping[Any, Any]]
@@ -125,7 +125,12 @@ def build_mock_contracts(specs: MockContracts) -> dict[Address, StubContract]:
             if signature in ACCOUNT_KEYS and not (
                 isinstance(address, Contract) and signature in dir(address)
             ):
-                setattr(contract, signature, value)
+                is_storage = signature == "storage"
+                setattr(
+                    contract,
+                    signature,
+                    {to_slot(slot): value[slot] for slot in value} if is_storage else value,
+                )
             elif isinstance(member := _find_member(address, signature), Overloads):
                 for function in member.functions:
                     contract.functions[function.selector] = function, value

@@ -7,7 +7,7 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any, ClassVar, SupportsIndex, cast
 
-from hourglass.workflow.abi import WORD, decode_leniently
+from hourglass.workflow.abi import WORD, bytes_to_text, decode_leniently
 from hourglass.workflow.abi_declarations import Parameter
 from hourglass.workflow.addresses import AddressText
 
@@ -94,8 +94,12 @@ def undecoded(data: bytes) -> bytes:
 
 
 def decode_values(parameters: Sequence[Parameter], data: bytes) -> NamedValues:
-    """Decode ABI data into the values that handlers receive. Raises ValueError if it does not match."""
-    return _from_abi_tuple(parameters, decode_leniently([each.type for each in parameters], data))
+    """Decode ABI data into the values that handlers receive. Raises ValueError if it does not match.
+
+    Every value that Solidity can encode is accepted. Otherwise, one user of a contract could stop its keeper.
+    """
+    types = [each.type.replace("string", "bytes") for each in parameters]
+    return _from_abi_tuple(parameters, decode_leniently(types, data))
 
 
 def _from_abi_tuple(parameters: Sequence[Parameter], values: Sequence[Any]) -> NamedValues:
@@ -107,6 +111,8 @@ def _from_abi(parameter: Parameter, value: Any) -> Any:
         return [_from_abi(parameter.item, item) for item in value]
     if parameter.components:
         return _from_abi_tuple(parameter.components, value)
+    if parameter.type == "string":
+        return bytes_to_text(value)
     return AddressText(value) if parameter.type == "address" else value
 
 

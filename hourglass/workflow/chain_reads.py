@@ -475,9 +475,7 @@ class ChainReader:
             ChainReadError: The agent could not perform the read.
             ValueError: The address or the slot is invalid.
         """
-        if type(slot) is not int or not 0 <= slot < 2 ** (8 * WORD_BYTES):
-            slot = int.from_bytes(_to_word(slot, "a storage slot"))
-        return await self._record_failure(self.source.storage(self._to_own_address(contract), slot))
+        return await self._record_failure(self.source.storage(self._to_own_address(contract), to_slot(slot)))
 
     async def transaction(self, tx_hash: bytes | str) -> Transaction:
         """Read a transaction that was mined in the reader's block or earlier.
@@ -588,6 +586,13 @@ class ChainReader:
                 error.detail = f"Chain {self._chain_id}. {error.detail}".rstrip()
             self.failures.append(error)
             raise
+
+
+def to_slot(slot: object) -> int:
+    """Return the number of a storage slot that is given as a number, as bytes or in hexadecimal. Raises ValueError."""
+    if type(slot) is int and 0 <= slot < 2 ** (8 * WORD_BYTES):
+        return slot
+    return int.from_bytes(_to_word(slot, "a storage slot"))
 
 
 def _to_word(value: object, expected: str) -> bytes:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import WORD, encode
+from hourglass.workflow.abi import WORD, encode, text_to_bytes
 from hourglass.workflow.abi_declarations import Parameter
 from hourglass.workflow.abi_values import decode_values
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ChecksumError, HasAddress
@@ -22,7 +22,7 @@ def encode_topic(parameter: Parameter, value: Any) -> bytes:
     if parameter.type == "bytes" and isinstance(value, str) and HEX_TEXT.fullmatch(value):
         value = bytes.fromhex(value[2:])
     if parameter.type in ("string", "bytes") and isinstance(value, str | bytes | bytearray):
-        return bytes(keccak(value.encode() if isinstance(value, str) else bytes(value)))
+        return bytes(keccak(text_to_bytes(value) if isinstance(value, str) else bytes(value)))
     if parameter.depth:
         raise ValueError(
             f"values of type {parameter.type} can't be filtered, because the log contains only their hash"

@@ -1,6 +1,7 @@
 """`ctx.chain` in a handler's process, which forwards its reads to the agent."""
 
 import asyncio
+import json
 import pickle
 from collections import Counter
 from dataclasses import fields, replace
@@ -11,11 +12,21 @@ import pytest
 from waiting import eventually
 
 from agent.performers.python_worker import encode_result
-from hourglass import Call, ChainReader, ChainReadError, Context, ContractError, Transaction, Workflow
+from hourglass import (
+    Call,
+    ChainReader,
+    ChainReadError,
+    Context,
+    ContractError,
+    Transaction,
+    Workflow,
+    contract,
+)
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import MAX_OPEN_SINGLE_CALLS, RemoteChainSource, serve_chain_read
 from hourglass.runtime.request_queue import RequestQueue
 from hourglass.testing.handlers import context_for, logged
+from hourglass.workflow import abi
 from hourglass.workflow.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import Address, BlockNumber
 
@@ -250,3 +261,36 @@ def test_starting_event_keeps_its_position_in_another_process() -> None:
     context = Context(**{each.name: getattr(mock, each.name) for each in fields(Context)})
     event = pickle.loads(pickle.dumps(context)).event
     assert (event.block, event.time, event.args(LENT), event.log) == (7, 84, (1, 5), mock.event.log)
+
+
+NOT_UTF8 = [b"\xff", b"caf\xc3", b"\xed\xa0\x80", b"\xc0\x80ok"]
+
+
+@pytest.mark.parametrize("memo", NOT_UTF8)
+async def test_a_string_that_is_not_utf8_is_read_and_passed_back_unchanged(memo: bytes) -> None:
+    book = contract(
+        POOL,
+        abi="""struct Order { uint256 id; string[] memos; }
+        function orders() view returns (Order[]); function fill(Order order);""",
+    )
+    orders = [(1, [b"ok"]), (2, [memo])]
+    found = await remote(chain={POOL: {"orders()((uint256,bytes[])[])": orders}}).read(book.orders())
+    assert json.loads(json.dumps(found)) == [[1, ["ok"]], [2, [memo.decode(errors="replace")]]]
+    for order in (found[1], pickle.loads(pickle.dumps(found[1]))):
+        assert book.fill(order).data[4:] == abi.encode(["(uint256,bytes[])"], [orders[1]])
+
+
+@pytest.mark.parametrize("memo", NOT_UTF8)
+async def test_an_event_or_a_revert_with_such_a_string_is_decoded(memo: bytes) -> None:
+    governor = contract(POOL, abi="event Proposed(uint256 id, string text); function execute(uint256 id);")
+    reader = remote(chain={governor: {"Proposed": [(1, "ok"), (2, abi.bytes_to_text(memo))]}}, block=100)
+    first, second = await reader.events(governor, governor.Proposed, since=10)
+    assert second.data == abi.encode(["uint256", "bytes"], [2, memo])
+    assert (first.args(), second.args()) == ((1, "ok"), (2, text := memo.decode(errors="replace")))
+    revert = parse_function_signature("Error(string)").selector + abi.encode(["bytes"], [memo])
+    assert governor.execute(1).describe_revert(revert) == f"the call reverted: {text}"
+
+
+@pytest.mark.parametrize("slot", [2**255, (2**255).to_bytes(32), f"{2**255:#x}"])
+async def test_a_mock_takes_a_storage_slot_in_each_form_that_a_read_takes(slot: Any) -> None:
+    assert await remote(chain={POOL: {"storage": {slot: 5}}}).storage(POOL, slot) == (5).to_bytes(32)
