@@ -111,6 +111,11 @@ async def _find_real_contracts(
             )
         elif name in project.stand_ins and name not in listed and await upstream.has_code(address):
             listed[name] = address
+        elif name not in (*listed, *own, *project.stand_ins) and not await upstream.has_code(address):
+            warn(
+                f"{name} is {address}, from its entry for {FORK_CHAIN}, but chain {upstream.chain_id} has no "
+                "contract there."
+            )
     for name in project.stand_ins:
         if name not in listed:
             warn(f"{name} is a mock, because {ADDRESSES} has no address for it on chain {upstream.chain_id}.")

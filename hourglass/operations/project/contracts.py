@@ -223,15 +223,16 @@ class _Deployer:
     async def _check_callers(
         self, addresses: Mapping[str, Address], creations: Mapping[str, Creation]
     ) -> tuple[set[str], dict[str, str]]:
-        """Reject contracts that would belong to the CREATE2 proxy.
+        """Reject contracts that would belong to the CREATE2 proxy, or to whoever creates them first.
 
         Returns the mocks that the creator must construct, and a warning for each contract that could not be checked.
         """
         note = self.sender.progress.note
+        # On a real chain, anyone may have created a contract that the project does not list yet.
         planned = [
             (creation, addresses[name])
             for name, creation in creations.items()
-            if await self._is_new(creation, addresses[name])
+            if not self.project.is_local or await self._is_new(creation, addresses[name])
         ]
         in_place = {
             creation.name
@@ -250,16 +251,17 @@ class _Deployer:
                 in_place.add(name)
                 continue
             problem = (
-                f"The constructor of {name} gives a role or tokens to msg.sender, or otherwise depends on it. That "
-                f"caller is the CREATE2 proxy {FACTORY}, which nobody controls. Pass the account as an argument, such "
-                f"as $owner or $creator, or deploy the contract yourself and write its address into {ADDRESSES}."
+                f"The constructor of {name} gives a role or tokens to msg.sender or tx.origin, or otherwise depends on "
+                f"one of them. The first is the CREATE2 proxy {FACTORY}, which nobody controls, and the second is "
+                "whoever sends the creation first. Pass the account as an argument, such as $owner or $creator. Or "
+                f"deploy the contract yourself, remove it from {PROJECT} and write its address into {ADDRESSES}."
             )
             if not self.project.is_local:
                 raise invalid_config_error(problem)
             note(f"! {problem} Only a local network deploys it as it is.")
         warnings = {
             name: f"{name} is NOT CHECKED, because its constructor could not be simulated ({reason}). Make sure that "
-            f"it gives no role or tokens to msg.sender, which is the CREATE2 proxy {FACTORY}."
+            f"it gives no role or tokens to tx.origin, or to msg.sender, which is the CREATE2 proxy {FACTORY}."
             for name, reason in (check.reverting | check.unchecked).items()
         }
         for warning in warnings.values():

@@ -1,8 +1,9 @@
-"""The planned deployment of a project's contract, and a simulation of whether its constructor uses `msg.sender`.
+"""The planned deployment of a project's contract, and a simulation of whether it matters who creates it.
 
-Under CREATE2, `msg.sender` is the deployment proxy, which can neither call nor withdraw. The simulation runs each
-constructor in a real creation, for two callers at the same address, and compares the code and storage that result. It
-therefore finds owners, roles, minted tokens and immutables alike, and ignores a caller that only appears in an event.
+Under CREATE2, `msg.sender` is the deployment proxy, which can neither call nor withdraw. `tx.origin` is whoever sends
+the creation first, because the address does not depend on the sender. The simulation runs each constructor in a real
+creation, with other values for these two at the same address, and compares the code and storage that result. It
+therefore finds owners, roles, minted tokens and immutables alike, and ignores an account that only appears in an event.
 """
 
 from collections.abc import Sequence
@@ -31,6 +32,10 @@ FORWARD = "0x6000600060006000600073{address}5a{opcode}3d600060003e602e573d6000fd
 CREATE = "0x3660006000373660006000f03d600060003e6019573d6000fd5b00"
 """EVM code that creates a contract from its calldata. Unlike the proxy, it passes on the constructor's revert data."""
 SIMULATION_ERRORS = (ChainError, ConfigError, RpcRefusedError)
+
+Overrides = dict[str, dict[str, str]]
+Run = tuple[dict[str, str], Overrides]
+"""The request of an `eth_call`, and its state overrides."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +69,7 @@ class CallerCheck:
     """The outcome of simulating new contracts' constructors."""
 
     dependent: list[str] = field(default_factory=list)
-    """The contracts whose code or storage would depend on the constructor's caller."""
+    """The contracts whose code or storage would depend on the constructor's caller, or on the transaction's sender."""
     unchecked: dict[str, str] = field(default_factory=dict)
     """The reason why a constructor could not be simulated, by contract."""
     reverting: dict[str, str] = field(default_factory=dict)
@@ -124,6 +129,8 @@ async def _always_reverts(
     """Return True if the real chain confirms a revert. Anvil lacks some chains' precompiles, so it may be wrong."""
     if creation.libraries or any(bytes(address) in creation.code for address in earlier):
         return False  # the real chain does not have those contracts yet
+    if await chain.has_code(creation.create2_address):
+        return False  # a second creation always fails
     data = create2_salt(creation.name) + creation.code
     try:
         call = {"from": str(creator), "to": str(FACTORY), "data": f"0x{data.hex()}"}
@@ -141,6 +148,8 @@ async def _create_libraries(fork: Fork, creator: Address, creation: Creation) ->
 
 async def _create(fork: Fork, creator: Address, creation: Creation, address: Address) -> None:
     await _create_libraries(fork, creator, creation)
+    if not creation.replaces_mock and await fork.has_code(address):
+        return
     if address == creation.create2_address:
         with suppress(RpcRefusedError):  # a mock's constructor may accept only the creator
             await fork.execute(creator, FACTORY, create2_salt(creation.name) + creation.code)
@@ -171,7 +180,7 @@ async def _depends_on_caller(fork: Fork, creator: Address, code: bytes, address:
         if not error.is_revert:
             raise
     # The constructor may need its real address, for example because of an allowance. It then runs as that address's
-    # code. The caller is a contract in both runs, so that `tx.origin` stays the creator.
+    # code. The caller is a contract in both runs, so that they differ in nothing else.
     overrides = {str(address): {"code": f"0x{code.hex()}", "nonce": "0x1"}}
     runs = [
         (
@@ -183,27 +192,48 @@ async def _depends_on_caller(fork: Fork, creator: Address, code: bytes, address:
     return await _have_different_effects(fork, runs)
 
 
-async def _have_different_effects(
-    fork: Fork, runs: Sequence[tuple[dict[str, str], dict[str, dict[str, str]]]]
-) -> bool:
-    """Compare two calls with their state overrides. Raises RpcRefusedError if both revert."""
-    outcomes: list[object] = []
-    for request, overrides in runs:
-        call = request | {"gas": hex(MAX_SIMULATION_GAS)}
-        try:
-            returned = await fork.rpc.request("eth_call", call, "latest", overrides)
-        except RpcRefusedError as error:
-            if not error.is_revert or outcomes == [None]:
-                raise
-            outcomes.append(None)
-            continue
-        tracer = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}, "stateOverrides": overrides}
-        changed = (await fork.rpc.request("debug_traceCall", call, "latest", tracer))["post"]
-        written = {
-            (account, key): state[key]
-            for account, state in changed.items()
-            for key in ("code", "storage")
-            if state.get(key)
-        }
-        outcomes.append((returned, written))
-    return outcomes[0] != outcomes[1]
+async def _have_different_effects(fork: Fork, runs: Sequence[Run]) -> bool:
+    """Compare the planned creation with one by another caller, and with one that another account sends.
+
+    Raises RpcRefusedError if the constructor reverts for both callers.
+    """
+    planned, by_other_caller = runs
+    try:
+        effects = await _read_effects(fork, *planned)
+    except RpcRefusedError as error:
+        if not error.is_revert:
+            raise
+        await _read_effects(fork, *by_other_caller)
+        return True
+    if await _read_effects_unless_reverting(fork, *by_other_caller) != effects:
+        return True
+    # A constructor that rejects other senders is safe, because nobody else can create the contract.
+    request, overrides = planned
+    by_other_sender = await _read_effects_unless_reverting(
+        fork, request | {"from": str(OTHER_CALLER)}, overrides
+    )
+    return by_other_sender not in (None, effects)
+
+
+async def _read_effects_unless_reverting(fork: Fork, request: dict[str, str], overrides: Overrides) -> object:
+    try:
+        return await _read_effects(fork, request, overrides)
+    except RpcRefusedError as error:
+        if not error.is_revert:
+            raise
+        return None
+
+
+async def _read_effects(fork: Fork, request: dict[str, str], overrides: Overrides) -> object:
+    """Return a call's output, and the code and storage that it writes. Raises RpcRefusedError if it reverts."""
+    call = request | {"gas": hex(MAX_SIMULATION_GAS)}
+    returned = await fork.rpc.request("eth_call", call, "latest", overrides)
+    tracer = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}, "stateOverrides": overrides}
+    changed = (await fork.rpc.request("debug_traceCall", call, "latest", tracer))["post"]
+    written = {
+        (account, key): state[key]
+        for account, state in changed.items()
+        for key in ("code", "storage")
+        if state.get(key)
+    }
+    return returned, written

@@ -48,6 +48,7 @@ from hourglass.operations.schedules.creating import (
     parse_limits,
 )
 from hourglass.operations.schedules.renewals import require_renewals
+from hourglass.project.contract_addresses import requested_contracts
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
@@ -237,7 +238,11 @@ def _plan_announcement(
 
 def load_workflows(folder: Path) -> list[Workflow]:
     """Load the project's workflows that have phases, in the order of `hourglass.yaml`."""
-    loaded = {workflow.name: workflow for workflow in map(load_workflow, load_project(folder).specs(folder))}
+    loaded, requested = dict[str, Workflow](), set[tuple[Path, str]]()
+    for workflow in map(load_workflow, load_project(folder).specs(folder)):
+        loaded[workflow.name] = workflow
+        requested |= requested_contracts
+    requested_contracts.update(requested)  # the release is reviewed as a whole
     return [workflow for workflow in loaded.values() if not workflow.has_only_tasks]
 
 

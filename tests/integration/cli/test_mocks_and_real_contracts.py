@@ -26,7 +26,9 @@ from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.changes import changed_contracts, review_contracts
 from hourglass.operations.project.contracts import deploy_contracts
+from hourglass.operations.project.creations import create2_salt
 from hourglass.operations.project.resolved import ResolvedProject
+from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.safe.fork import Fork
 from hourglass.project.contract_addresses import (
     LOCAL_CHAIN,
@@ -44,6 +46,7 @@ from hourglass.workflow.identifiers import Address
 REAL, OWNER, TOKEN = (Address(bytes([number]) * 20) for number in (0x7A, 0x7B, 0x7C))
 RETURNS_CODE = "60015ff3"
 OWNED, PLAIN = "335f55" + RETURNS_CODE, "60075f55" + RETURNS_CODE
+OWNED_BY_ORIGIN = "325f55" + RETURNS_CODE
 WITHOUT_CODE = "303b156009575f5ffd5b"
 """Reverts if its own address has code, as OpenZeppelin's `initializer` does in a constructor."""
 CHILD_WITH_CALLER = "60735f533360601b600152625f550060e81b60155260185f5ff050"
@@ -56,6 +59,8 @@ DEPENDENT = {
     "hash of the caller": "335f5260205f205f555f5f52" + RETURNS_CODE,
     "salt of a child": "335f5f5ff55f55" + RETURNS_CODE,
     "owner behind an initializer": WITHOUT_CODE + OWNED,
+    "tx.origin": OWNED_BY_ORIGIN,
+    "tx.origin as an immutable": "3260015260215ff3",
     "owner of a child": CHILD_WITH_CALLER + RETURNS_CODE,
 }
 INDEPENDENT = {
@@ -63,7 +68,7 @@ INDEPENDENT = {
     "hash of its own address": "305f5260205f205f55" + RETURNS_CODE,
     "event": "335f5fa1" + RETURNS_CODE,
     "transferred ownership": "335f55" + PLAIN,
-    "tx.origin": "325f55" + RETURNS_CODE,
+    "tx.origin in an event": "325f5fa1" + RETURNS_CODE,
 }
 POLICY = "policies: {Policy: {workflow: w, operator_sets: [1], min_stake: 1 ether, delay: 2d}}\n"
 
@@ -188,6 +193,41 @@ async def test_another_network_rejects_such_a_contract_before_it_deploys_the_fir
     with pytest.raises(ConfigError, match=r"constructor of B .* msg.sender"):
         await rehearsal.deploy()
     assert (await rehearsal.chain.head(), read_addresses(rehearsal.folder, LOCAL_CHAIN)) == (before, {})
+
+
+@pytest.mark.parametrize("code", [OWNED, OWNED_BY_ORIGIN, PLAIN])
+async def test_a_contract_that_somebody_created_first_is_adopted_only_if_that_makes_no_difference(
+    rehearsal: Project, code: str
+) -> None:
+    rehearsal.write("contracts: {A: [A], B: [Plain]}", A=code, Plain=PLAIN)
+    await rehearsal.chain.rpc.request("anvil_impersonateAccount", str(TOKEN))
+    await rehearsal.chain.rpc.request("anvil_setBalance", str(TOKEN), hex(10**18))
+    creation = {"from": str(TOKEN), "to": str(FACTORY), "data": f"0x{create2_salt('A').hex()}{code}"}
+    await rehearsal.chain.rpc.request("eth_sendTransactionSync", creation)
+    if code == PLAIN:
+        assert await rehearsal.first_slot((await rehearsal.deploy())["A"]) == 7
+        assert not [note for note in rehearsal.notes if note.startswith("!")]
+    else:
+        with pytest.raises(ConfigError, match=r"constructor of A .* tx.origin"):
+            await rehearsal.deploy()
+
+
+async def test_a_constructor_that_only_the_creator_can_send_is_accepted(rehearsal: Project) -> None:
+    only_creator = f"3273{rehearsal.deployment.admin.address.hex()}14601d575f5ffd5b"
+    rehearsal.write("contracts: {A: [A]}", A=only_creator + OWNED_BY_ORIGIN)
+    owner = await rehearsal.first_slot((await rehearsal.deploy())["A"])
+    assert owner == int.from_bytes(rehearsal.deployment.admin.address)
+
+
+async def test_a_rehearsal_rejects_a_placeholder_in_any_workflow_of_a_release(rehearsal: Project) -> None:
+    rehearsal.write("workflows: [first.py, second.py]")
+    for name, line in (("first", "contract_address('Feed')"), ("second", "")):
+        source = f"from hourglass import Workflow, contract_address\nflow = Workflow({name!r})\n{line}\n"
+        (rehearsal.folder / f"{name}.py").write_text(source)
+    with unrecorded_lookups():
+        load_workflows(rehearsal.folder)
+        with pytest.raises(ConfigError, match="no address of 'Feed'"):
+            await review_contracts(rehearsal.chain, ONE_PHASE, None, None)
 
 
 async def test_dev_prints_the_warning_about_the_caller(project: Project) -> None:

@@ -144,7 +144,7 @@ async def test_the_users_entries_for_the_fork_are_used_and_kept(
             assert running == {"Mine": first, "Target": deployed.guard, "Other": deployed.judge}
             write_addresses(tmp_path, FORK_CHAIN, running | {"Own": second})
         assert path.read_text() == text
-        assert [warning.split()[0] for warning in warnings] == ["Target"]
+        assert [warning.split()[0] for warning in warnings] == ["Mine", "Target"]
         async with open_fork(ForkOptions(real.rpc_url, None), tmp_path, print):
             write_addresses(tmp_path, FORK_CHAIN, running | {"Own": second, "Later": second})
         assert read_addresses(tmp_path, FORK_CHAIN) == written | {"Later": second}
