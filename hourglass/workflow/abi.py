@@ -357,31 +357,16 @@ def _decode_bytes(data: _BudgetedData, offset: int) -> bytes:
     return data[start:end]
 
 
-class MalformedText(str):
-    """A Solidity string that is not UTF-8. It reads with replacement characters, and encodes to its original bytes."""
-
-    raw: bytes
-
-
-def bytes_to_text(raw: bytes) -> str:
-    """Decode a string that a contract's user may have written. Solidity accepts any bytes in a string."""
-    try:
-        return raw.decode("utf-8")
-    except UnicodeDecodeError:
-        text = MalformedText(raw.decode("utf-8", "replace"))
-        text.raw = raw
-        return text
-
-
-def text_to_bytes(text: str) -> bytes:
-    """Return a string's bytes as a contract holds them."""
-    return text.raw if isinstance(text, MalformedText) else text.encode("utf-8")
+class RawString(bytes):
+    """The bytes of a `string` value, which need not be UTF-8."""
 
 
 def _encode_string(value: Any) -> bytes:
+    if isinstance(value, RawString):
+        return _encode_bytes(bytes(value))
     if not isinstance(value, str):
         raise _type_mismatch_error("string", value)
-    return _encode_bytes(text_to_bytes(value))
+    return _encode_bytes(value.encode("utf-8"))
 
 
 def _coerce_bytes(name: str, value: Any) -> bytes:

@@ -7,9 +7,10 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any, ClassVar, SupportsIndex, cast
 
-from hourglass.workflow.abi import WORD, bytes_to_text, decode_leniently
+from hourglass.workflow.abi import WORD, RawString, decode_leniently
 from hourglass.workflow.abi_declarations import Parameter
 from hourglass.workflow.addresses import AddressText
+from hourglass.workflow.contract_strings import ESCAPES, bytes_to_text, text_to_bytes
 
 
 class NamedValues(tuple[Any, ...]):
@@ -135,8 +136,11 @@ def to_abi_tuple(parameters: Sequence[Parameter], values: Any) -> Any:
 def _to_abi(parameter: Parameter, value: Any) -> Any:
     if parameter.components:
         return to_abi_tuple(parameter.components, value)
-    if parameter.item is not None and parameter.depth > 1 and isinstance(value, list | tuple):
-        return [_to_abi(parameter.item, item) for item in value]
+    if parameter.item is not None and isinstance(value, list | tuple):
+        is_plain = parameter.depth == 1 and parameter.item.type != "string"
+        return value if is_plain else [_to_abi(parameter.item, item) for item in value]
+    if parameter.type == "string" and isinstance(value, str) and ESCAPES.search(value):
+        return RawString(text_to_bytes(value))
     return value
 
 

@@ -5,9 +5,10 @@ from collections.abc import Iterable
 from typing import Any
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import WORD, encode, text_to_bytes
+from hourglass.workflow.abi import WORD, encode
 from hourglass.workflow.abi_declarations import Parameter
 from hourglass.workflow.abi_values import decode_values
+from hourglass.workflow.contract_strings import text_to_bytes
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ChecksumError, HasAddress
 from hourglass.workflow.log_filters import is_choice
 

@@ -246,6 +246,12 @@ class _Deployer:
                     f"The constructor of {name} fails on chain {self.chain.chain_id}: {reason}. Correct its arguments "
                     f"in {PROJECT}. Nothing was sent."
                 )
+        for name, reason in check.unchecked.items():
+            if not await self._is_new(creations[name], addresses[name]):
+                raise invalid_config_error(
+                    f"{name} already exists at {addresses[name]}, and its constructor could not be simulated "
+                    f"({reason}). Anyone may have created it. Check its owner, and write its address into {ADDRESSES}."
+                )
         for name in check.dependent:
             if name in self._mocks and not is_for_safe():
                 in_place.add(name)

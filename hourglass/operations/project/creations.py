@@ -127,7 +127,8 @@ async def _always_reverts(
     chain: EvmChain, creator: Address, creation: Creation, earlier: Sequence[Address]
 ) -> bool:
     """Return True if the real chain confirms a revert. Anvil lacks some chains' precompiles, so it may be wrong."""
-    if creation.libraries or any(bytes(address) in creation.code for address in earlier):
+    needed = [address for address in earlier if bytes(address) in creation.code]
+    if creation.libraries or not all([await chain.has_code(address) for address in needed]):
         return False  # the real chain does not have those contracts yet
     if await chain.has_code(creation.create2_address):
         return False  # a second creation always fails
@@ -205,14 +206,10 @@ async def _have_different_effects(fork: Fork, runs: Sequence[Run]) -> bool:
             raise
         await _read_effects(fork, *by_other_caller)
         return True
-    if await _read_effects_unless_reverting(fork, *by_other_caller) != effects:
-        return True
-    # A constructor that rejects other senders is safe, because nobody else can create the contract.
     request, overrides = planned
-    by_other_sender = await _read_effects_unless_reverting(
-        fork, request | {"from": str(OTHER_CALLER)}, overrides
-    )
-    return by_other_sender not in (None, effects)
+    # A revert counts as a difference. It may only mean that the other account lacks what a stranger could get.
+    others = by_other_caller, (request | {"from": str(OTHER_CALLER)}, overrides)
+    return any([await _read_effects_unless_reverting(fork, *run) != effects for run in others])
 
 
 async def _read_effects_unless_reverting(fork: Fork, request: dict[str, str], overrides: Overrides) -> object:

@@ -212,11 +212,25 @@ async def test_a_contract_that_somebody_created_first_is_adopted_only_if_that_ma
             await rehearsal.deploy()
 
 
-async def test_a_constructor_that_only_the_creator_can_send_is_accepted(rehearsal: Project) -> None:
-    only_creator = f"3273{rehearsal.deployment.admin.address.hex()}14601d575f5ffd5b"
-    rehearsal.write("contracts: {A: [A]}", A=only_creator + OWNED_BY_ORIGIN)
-    owner = await rehearsal.first_slot((await rehearsal.deploy())["A"])
-    assert owner == int.from_bytes(rehearsal.deployment.admin.address)
+async def test_a_constructor_that_needs_a_funded_sender_is_not_taken_for_safe(rehearsal: Project) -> None:
+    needs_ether = "32316008575f5ffd5b"
+    rehearsal.write("contracts: {A: [A]}", A=needs_ether + OWNED_BY_ORIGIN)
+    with pytest.raises(ConfigError, match=r"constructor of A .* tx.origin"):
+        await rehearsal.deploy()
+
+
+async def test_an_existing_contract_that_cannot_be_checked_is_not_adopted(
+    rehearsal: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def start(*_: object) -> None:
+        raise ChainError(Reason.ENDPOINT_REFUSED, "no state")
+
+    rehearsal.write("contracts: {A: [Plain]}", Plain=PLAIN)
+    address = (await rehearsal.deploy())["A"]
+    write_addresses(rehearsal.folder, LOCAL_CHAIN, {})
+    monkeypatch.setattr(Fork, "start", start)
+    with pytest.raises(ConfigError, match=f"A already exists at {address}"):
+        await rehearsal.deploy()
 
 
 async def test_a_rehearsal_rejects_a_placeholder_in_any_workflow_of_a_release(rehearsal: Project) -> None:

@@ -28,6 +28,7 @@ from hourglass.runtime.request_queue import RequestQueue
 from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow import abi
 from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.contract_strings import bytes_to_text
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 POOL, BASE = Address(b"\x70" * 20), 8453
@@ -263,7 +264,7 @@ def test_starting_event_keeps_its_position_in_another_process() -> None:
     assert (event.block, event.time, event.args(LENT), event.log) == (7, 84, (1, 5), mock.event.log)
 
 
-NOT_UTF8 = [b"\xff", b"caf\xc3", b"\xed\xa0\x80", b"\xc0\x80ok"]
+NOT_UTF8 = [b"\xff", b"caf\xc3", b"\xed\xa0\x80", b"\xc0\x80ok", "\U0010feff".encode()]
 
 
 @pytest.mark.parametrize("memo", NOT_UTF8)
@@ -275,7 +276,7 @@ async def test_a_string_that_is_not_utf8_is_read_and_passed_back_unchanged(memo:
     )
     orders = [(1, [b"ok"]), (2, [memo])]
     found = await remote(chain={POOL: {"orders()((uint256,bytes[])[])": orders}}).read(book.orders())
-    assert json.loads(json.dumps(found)) == [[1, ["ok"]], [2, [memo.decode(errors="replace")]]]
+    assert json.loads(json.dumps(found)) == [[1, ["ok"]], [2, [bytes_to_text(memo)]]]
     for order in (found[1], pickle.loads(pickle.dumps(found[1]))):
         assert book.fill(order).data[4:] == abi.encode(["(uint256,bytes[])"], [orders[1]])
 
@@ -283,10 +284,10 @@ async def test_a_string_that_is_not_utf8_is_read_and_passed_back_unchanged(memo:
 @pytest.mark.parametrize("memo", NOT_UTF8)
 async def test_an_event_or_a_revert_with_such_a_string_is_decoded(memo: bytes) -> None:
     governor = contract(POOL, abi="event Proposed(uint256 id, string text); function execute(uint256 id);")
-    reader = remote(chain={governor: {"Proposed": [(1, "ok"), (2, abi.bytes_to_text(memo))]}}, block=100)
+    reader = remote(chain={governor: {"Proposed": [(1, "ok"), (2, bytes_to_text(memo))]}}, block=100)
     first, second = await reader.events(governor, governor.Proposed, since=10)
     assert second.data == abi.encode(["uint256", "bytes"], [2, memo])
-    assert (first.args(), second.args()) == ((1, "ok"), (2, text := memo.decode(errors="replace")))
+    assert (first.args(), second.args()) == ((1, "ok"), (2, text := bytes_to_text(memo)))
     revert = parse_function_signature("Error(string)").selector + abi.encode(["bytes"], [memo])
     assert governor.execute(1).describe_revert(revert) == f"the call reverted: {text}"
 
