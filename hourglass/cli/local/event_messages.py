@@ -14,7 +14,6 @@ from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.cli.common.delivery_states import fetch_delivery_reports
 from hourglass.cli.common.output import format_result
 from hourglass.cli.local.action_messages import ActionMessages, describe_briefly
-from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
@@ -28,7 +27,6 @@ from hourglass.workflow.series import sends_calls
 
 POLL_INTERVAL_S = 0.2
 """Soon enough for a reader. Polling as often as the nodes do would take a quarter of an idle network's CPU time."""
-ACTION_POLL_INTERVAL_S = 1.0
 
 
 @dataclass(slots=True)
@@ -130,16 +128,16 @@ async def print_events(
             remote = await stack.enter_async_context(open_remote_deliveries(other.to_chain_config()))
             chains[other.chain_id] = remote.chain
         actions, group = (
-            ActionMessages(network, chains, names),
+            ActionMessages(network, chains, names, print_message),
             await stack.enter_async_context(asyncio.TaskGroup()),
         )
-        group.create_task(_poll_actions(actions, print_message))
+        group.create_task(actions.follow())
         event_source = AllEvents(chain, (deliveries,))
         events = watch(event_source, await chain.start_block(), POLL_INTERVAL_S)
         async with aclosing(events):
             async for item in events:
                 if isinstance(item, HeadAdvanced):
-                    await _print_actions(actions, print_message)
+                    await actions.print_actions()
                     on_printed(item.block.number)
                     await _print_delivery_failures(messages, network, print_message)
                     continue
@@ -157,20 +155,6 @@ async def print_events(
                         on_started(item.event.execution_id)
                 elif message := messages.message_for_event(item.event):
                     print_message(message)
-
-
-async def _poll_actions(actions: ActionMessages, print_message: Callable[[str], None]) -> None:
-    """Poll by the clock too, because a refusal or an action on another chain needs no new block here."""
-    while True:
-        await asyncio.sleep(ACTION_POLL_INTERVAL_S)
-        await _print_actions(actions, print_message)
-
-
-async def _print_actions(actions: ActionMessages, print_message: Callable[[str], None]) -> None:
-    async with actions.lock:
-        with suppress(ChainError):  # The next poll reads the same blocks again.
-            async for message in actions.poll():
-                print_message(message)
 
 
 async def _print_delivery_failures(
