@@ -84,6 +84,18 @@ async def test_a_stream_forwarder_shows_its_list_and_its_last_action(service: Se
     assert shown["last calls"][0].startswith("Target.performUpkeep(performData=0x")
 
 
+async def test_a_local_network_omits_a_forwarder_that_no_phase_delivers_to(service: Service) -> None:
+    write_project(service.folder, "keeper")
+    edit(
+        service,
+        "workflow.py",
+        f'{WATCH} deliver_to=contract_address("Forwarder"))',
+        "@keeper.immediate(timeout=60)",
+    )
+    assert "Forwarder is not deployed" in await notes_of(service, "deploy contracts")
+    assert {*read_addresses(service.folder, service.anvil.chain_id)} == {"Policy", "Target"}
+
+
 async def test_a_result_forwarder_shows_its_list(service: Service) -> None:
     write_project(service.folder, "keeper")
     edit(service, "workflow.py", WATCH, ON_EVENT)

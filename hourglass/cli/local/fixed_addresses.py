@@ -60,7 +60,7 @@ async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Depl
     for name in resolved.deployable_policies(warnings.warn):
         deployed[name] = recorded.get(name) or placeholder_address(name)
         await _construct(anvil, name, deployed[name], policy_code(resolved.policy(name), references))
-    for name, spec in project.all_contracts.items():
+    for name, spec in resolved.deployable_contracts(project.all_contracts, warnings.warn).items():
         contract, arguments = resolved.contract(name, spec)
         for library in compiled_contract(folder, contract).libraries:
             await _construct(anvil, f"a library of {name}", compute_create2_address(library, SALT), library)

@@ -128,6 +128,7 @@ class _Deployer:
         """Deploy the policies and contracts that need it, and save each new address."""
         folder, chain, note = self.project.folder, self.chain, self.sender.progress.note
         entries = {*self.project.config.policies, *contracts}
+        contracts = self.project.deployable_contracts(contracts, note)
         recorded = await self._read_recorded(entries)
         known = {
             name: address for name, address in recorded.items() if self._is_final(name, address, entries)

@@ -95,6 +95,22 @@ class ResolvedProject:
                 note(f"! {name} is not deployed. {error.detail}")
         return names
 
+    def deployable_contracts(
+        self, contracts: Mapping[str, ContractSpec], note: Callable[[str], None]
+    ) -> dict[str, ContractSpec]:
+        """Return the entries. A local network omits a forwarder whose phase is still being written."""
+        deployable = dict(contracts)
+        for name, spec in contracts.items():
+            if self.is_local and is_forwarder(spec):
+                with naming_entry(name):
+                    is_unused = not any(name in each.deliveries for each in self.outlines.of_project())
+                if is_unused:
+                    note(
+                        f'! {name} is not deployed, because no phase has `deliver_to=contract_address("{name}")`.'
+                    )
+                    del deployable[name]
+        return deployable
+
     def contract(self, name: str, spec: ContractSpec) -> tuple[str, list[Any]]:
         """Return an entry's Solidity contract, and its arguments in the constructor's order. Raises ConfigError."""
         if not isinstance(spec, dict):
