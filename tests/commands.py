@@ -2,11 +2,12 @@
 
 import json
 import os
+import select
 import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +51,16 @@ class Shell:
 
     folder: Path
     network_file: Path
+    dev_output: int | None = None
+    """The file descriptor from which the output of `hourglass dev` is read."""
+    _printed: bytearray = field(default_factory=bytearray)
+
+    def printed(self) -> str:
+        """Return what `hourglass dev` has printed since the network was ready."""
+        assert self.dev_output is not None
+        while select.select([self.dev_output], [], [], 0)[0] and (data := os.read(self.dev_output, 2**16)):
+            self._printed.extend(data)
+        return " ".join(self._printed.decode(errors="replace").split())
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run a command here."""
@@ -98,7 +109,7 @@ def local_network(
         process_group=child_process_group(),
     )
     try:
-        yield Shell(folder, _until_ready(process))
+        yield Shell(folder, _until_ready(process), process.stdout and process.stdout.fileno())
     finally:
         process.send_signal(signal.SIGINT)
         process.communicate(timeout=TIMEOUT_S)

@@ -13,6 +13,8 @@ from eth_abi.abi import decode, encode
 from eth_hash.auto import keccak
 from waiting import TIMEOUT_S, eventually_blocking
 
+from hourglass.workflow.abi_signatures import parse_function_signature
+
 CONTRACTS = Path(__file__).parents[1] / "contracts"
 COMPILER = {"FOUNDRY_SOLC": str(CONTRACTS / "solc"), "FOUNDRY_OFFLINE": "true"}
 """Whoever installs Foundry gets one with it, by way of the internet."""
@@ -60,6 +62,17 @@ class Author:
         (number,) = decode(["uint256"], bytes.fromhex(answer[2:]))
         return number
 
+    def set_balance(self, account: str, wei: int) -> None:
+        """Give an account this balance."""
+        self._ask("anvil_setBalance", account, hex(wei))
+
+    def count_reverted_transactions(self) -> int:
+        """Return the number of mined transactions that have reverted."""
+        blocks = map(hex, range(int(self._ask("eth_blockNumber"), 16) + 1))
+        return sum(
+            each["status"] != "0x1" for block in blocks for each in self._ask("eth_getBlockReceipts", block)
+        )
+
     def cast(self, line: str) -> int | None:
         """Perform a guide's `cast call`, or its `cast send` with `bytes` arguments. The tests do not install cast."""
         program, action, to, function, *words = shlex.split(line, comments=True)
@@ -84,6 +97,6 @@ class Author:
 
 
 def _data(function: str, arguments: tuple[object, ...]) -> str:
-    types = function.partition("(")[2].rstrip(")")
+    types = parse_function_signature(function).input_types
     selector = keccak(function.encode())[:4]
-    return "0x" + (selector + encode(types.split(",") if types else [], arguments)).hex()
+    return "0x" + (selector + encode(types, arguments)).hex()
