@@ -68,7 +68,7 @@ class ActionMessages:
                 # An action since the query may have ended the refusal.
                 if forwarder.actions == before.get(place, 0) and error != forwarder.refusal:
                     forwarder.refusal = error
-                    cause = self.names.explain(error.removeprefix(Reason.CALL_FAILS.summary).strip())
+                    cause = self.names.explain(error.removeprefix(f"{Reason.CALL_FAILS.summary} Cause: "))
                     text = f"{forwarder.subject} refuses `{forwarder.phase}`: {cause}"
                     self.print_message(f"[red]✗[/red] {escape(text)}")
 

@@ -40,9 +40,8 @@ def judge_receiver(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceP
         )
     if not receiver.is_paid and receiver.last_effect is None:
         detail = f"No gas deposit pays for deliveries to {subject}, and no aggregator has made one lately."
-        yield build_problem(
-            UNKNOWN, Reason.DELIVERY_UNPAID, detail, "Declare the chain in `funding.chains`, and publish."
-        )
+        advice = "Declare `funding.deposit`, or a destination chain in `funding.chains`, and publish."
+        yield build_problem(UNKNOWN, Reason.DELIVERY_UNPAID, detail, advice)
     if (missing := receiver.undelivered) is not None:
         execution = "0x" + missing.execution.hex()
         overdue_at = missing.completed_at + GRACE_S + FINALITY_S * receiver.needs_confirmations
