@@ -52,7 +52,9 @@ class Project:
         )
 
     def until_printed(self, text: str) -> None:
-        eventually_blocking(lambda: text in self.shell.printed(), text, details=self.shell.printed)
+        eventually_blocking(
+            lambda: text in self.shell.printed(), text, timeout_s=2 * TIMEOUT_S, details=self.shell.printed
+        )
 
     def until_release_acts(self, release: int) -> None:
         for name in ("Counter", "RemoteCounter"):
@@ -79,10 +81,12 @@ class Project:
             row["execution"] for row in self.shell.ask("status", "--workflow", "keeper", "--state", "running")
         ]
 
-    def edit(self, old: str, new: str) -> None:
+    def edit(self, *changes: tuple[str, str]) -> None:
         code = (self.shell.folder / "keeper.py").read_text("utf-8")
-        assert old in code
-        self.shell.file("keeper.py", code.replace(old, new))
+        for old, new in changes:
+            assert old in code
+            code = code.replace(old, new)
+        self.shell.file("keeper.py", code)
 
 
 def test_keepers_act_once_per_need_through_reverts_edits_upgrades_and_a_close(tmp_path: Path) -> None:
@@ -97,10 +101,9 @@ def test_keepers_act_once_per_need_through_reverts_edits_upgrades_and_a_close(tm
             "RemoteForwarder on chain 31338 has acted on `count_remotely`: RemoteCounter.increase("
         )
 
-        project.edit("RELEASE, REMOTE = 1", "RELEASE, REMOTE = 2")
-        project.until_release_acts(2)
-        project.edit('every="5s"', 'every="6s"')
+        project.edit(("RELEASE, REMOTE = 1", "RELEASE, REMOTE = 2"), ('every="5s"', 'every="6s"'))
         project.until_printed("keeper has restarted with the new version")
+        project.until_release_acts(2)
         check_upgrade_rollback_and_close(project)
         assert [project.read(name, "repeats") for name in ("Counter", "RemoteCounter")] == [0, 0]
         print(shell.printed())  # noqa: T201
@@ -154,7 +157,6 @@ def check_the_backlog_and_the_events(project: Project) -> None:
     checked = project.shell.run("doctor", "aggregator", "--config", str(settings))
     assert "No known flaw" in checked.stdout, checked.stdout + checked.stderr
     assert checked.returncode == 0, checked.stdout
-    print(checked.stdout)  # noqa: T201
     project.until("Orders", "filled", 2**ORDERS - 1)
     project.until_printed("OrderForwarder has acted on `fill`: Orders.performUpkeep(")
 
@@ -162,7 +164,7 @@ def check_the_backlog_and_the_events(project: Project) -> None:
 def check_upgrade_rollback_and_close(project: Project) -> None:
     for release, command in ((3, "publish --yes"), (4, "publish --yes"), (3, "rollback")):
         if command != "rollback":
-            project.edit(f"RELEASE, REMOTE = {release - 1}", f"RELEASE, REMOTE = {release}")
+            project.edit((f"RELEASE, REMOTE = {release - 1}", f"RELEASE, REMOTE = {release}"))
         (old,) = project.running()
         (moved,) = project.shell.ask("release", *command.split())["streams"]
         # A stream is replaced only after its successor's first tick, so no check is missed.

@@ -49,13 +49,14 @@ async def test_the_signers_of_a_forged_action_are_accused_with_its_calls_and_blo
         )
         await deploy_if_missing(chain, sender, code)
         await launch.source.request("anvil_setCode", str(TARGET), "0x00")
-        forwarder, observed = compute_create2_address(code), await chain.head()
+        forwarder = compute_create2_address(code)
         naming = "setConsumer", view.workflow_id, 0, forwarder, 100_000
         await launch.send(launch.account("owner"), "Deliveries", drill.contracts["deliveries"], *naming)
         # `avs check` counts the signers' stake as slashable only if no forged action would be excused.
         ((_, seen),) = await drill.check("value at risk")
         assert "quorum 66.67 " in seen
         assert [status for status, _ in await drill.check("consumers")] == ["passes"]
+        observed = await chain.head()
         await drill.pass_time(120)
 
         value = encode_action(Action((call,), forwarder, observed.number, observed.hash, 100_000))
