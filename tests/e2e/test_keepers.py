@@ -12,6 +12,8 @@ from commands import Shell, local_network
 from foundry import COMPILER, Author, forge
 from waiting import TIMEOUT_S, eventually_blocking
 
+from hourglass.cli.common.exit_codes import Exit
+
 pytestmark = [pytest.mark.network, pytest.mark.timeout(10 * TIMEOUT_S)]
 
 HERE = Path(__file__).parent
@@ -176,6 +178,8 @@ def check_upgrade_rollback_and_close(project: Project) -> None:
         project.until_release_acts(release)
     eventually_blocking(lambda: not project.problems(), "a healthy service", details=project.problems)
     assert project.shell.printed().count("refuses") == 1
-    project.show("release", "close", "--yes")
+    closed = project.shell.run("release", "close", "--yes")
+    # The vault keeps the streams' locks until it has counted their ticks.
+    assert (closed.returncode, closed.stdout.count("the gas deposit.")) == (Exit.PENDING, 2), closed.stderr
     assert project.running() == []
     assert "service_stopped" in project.problems()

@@ -22,10 +22,11 @@ BROKEN_VAULTS = {
 async def test_each_upkeep_gets_its_own_perform_data(tmp_path: Path) -> None:
     async with open_template_service(tmp_path / "service", "keeper") as service:
         chain, target = service.local, service.contracts["Target"]
+        execution = await service.start()
         for duration_s in (10, DAY_S, 10):
             await chain.send(target, "open(uint256)", duration_s, sender=2)
-        for after_s, expected in ((60, [True, False, True]), (DAY_S, [True, True, True])):
-            await (await service.start()).finish(after_s)
+        for after_s, expected in ((60, [True, False, True]), (DAY_S + 120, [True, True, True])):
+            await execution.forward_calls(after_s)
             assert [
                 not await chain.call(target, "endsAt(uint256)(uint256)", id) for id in range(3)
             ] == expected

@@ -24,6 +24,7 @@ REVERT_DATA = re.compile(
     r"(?:(?<=reverts with )|(?<=: )|^)0x(?:[0-9a-f]{8}(?:[0-9a-f]{64})*|[0-9a-f]{248}|[0-9a-f]{512})\b"
 )
 """Matches a selector with whole words, and what remains of a longer error of a forwarder's target or of a consumer."""
+LONG_BYTES = re.compile(r"0x[0-9a-f]{66,}")
 MAX_VALUES_CHARS = 400
 
 
@@ -65,7 +66,7 @@ class CallNames:
         return REVERT_DATA.sub(self._name_error, SELECTOR.sub(self._name_function, text))
 
     def describe_call(self, call: Call) -> str:
-        """Return a call with its arguments, or with its calldata if the function is unknown."""
+        """Return a call with its arguments, or with its calldata if the function is unknown. Long bytes are elided."""
         selector, target = call.data[:SELECTOR_BYTES], self.contracts.get(call.to, call.to)
         if (function := self.functions.get(selector)) is not None:
             with suppress(ValueError):
@@ -113,6 +114,7 @@ def _format_fixed(function: FunctionSignature | None, words: bytes) -> str:
 
 
 def _shorten(values: str) -> str:
+    values = LONG_BYTES.sub(lambda match: f"0x…{match[0][-8:]} ({len(match[0]) // 2 - 1:,} bytes)", values)
     # A contract chooses the strings, and they go to terminals.
     values = "".join(letter if letter.isprintable() else " " for letter in values)
     return values if len(values) <= MAX_VALUES_CHARS else f"{values[:MAX_VALUES_CHARS]}…)"

@@ -230,6 +230,9 @@ def test_calls_and_entries_are_shown_with_their_arguments_or_else_their_bytes() 
         names.describe_call(call)
         == f"{TARGET}.liquidate(market=(token={POOL}, lltv=5), borrower={TARGET}, data=0x01)"
     )
+    assert names.describe_call(market.liquidate((POOL, 5), TARGET, b"\x01" * 2_000)).endswith(
+        "data=0x…01010101 (2,000 bytes))"
+    )
     assert names.describe_call(Call(TARGET, "0x0102030405")) == f"{TARGET}.0x01020304(0x05)"
     assert names.describe_allowed(TARGET, MARKET).endswith(
         f"(market=(token={POOL}, lltv=860000000000000000))"
