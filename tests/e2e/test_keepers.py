@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -177,7 +178,7 @@ def check_upgrade_rollback_and_close(project: Project) -> None:
         )
         project.until_release_acts(release)
     eventually_blocking(lambda: not project.problems(), "a healthy service", details=project.problems)
-    assert project.shell.printed().count("refuses") == 1
+    assert not re.search("AlreadyActed|A later version", project.shell.printed()), "a handover is no refusal"
     closed = project.shell.run("release", "close", "--yes")
     # The vault keeps the streams' locks until it has counted their ticks.
     assert (closed.returncode, closed.stdout.count("the gas deposit.")) == (Exit.PENDING, 2), closed.stderr

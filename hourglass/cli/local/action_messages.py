@@ -21,8 +21,8 @@ from hourglass.workflow.identifiers import Address, ExecutionId
 
 FIRST_BLOCKS = 1_000
 """The blocks that are searched for the actions of a newly reported forwarder. A fork has a long history."""
-ROUTINE_ERROR = re.compile(r"\b(AlreadyActed|ObservedOtherBlock)\(")
-"""The errors that only make a forwarder wait for the next tick."""
+ROUTINE_ERROR = re.compile(r"\b(AlreadyActed|ObservedOtherBlock)\(|^A later version ")
+"""The errors that only make a forwarder wait for the next tick, or for the next version's."""
 POLL_INTERVAL_S = 1.0
 
 
