@@ -70,9 +70,6 @@ contract StreamForwarder is AllowedCalls {
 
     /// @notice The block of the latest action, or else that of the deployment.
     uint256 public actedInBlock = block.number;
-    /// @dev Changed and restored in each action, for a refund of 2,800 gas (EIP-3529) that GasDeposits does not deduct.
-    /// A relayer would otherwise lose 1,100 gas per action, and a stream's fees do not grow with its actions.
-    uint256 private _refundSlot = 1;
 
     /// @param source The stream. Its operator set and threshold, and the minimum stake, must meet the policy's rules.
     constructor(
@@ -114,9 +111,7 @@ contract StreamForwarder is AllowedCalls {
         // No tick can have observed this block yet, so this also rejects a reentrant update.
         actedInBlock = block.number;
         emit Forwarded(keccak256(value), single.proof.time);
-        _refundSlot = 2;
         _forward(value[CALLS_START:], uint32(bytes4(value[GAS_START:])));
-        _refundSlot = 1;
     }
 
     /// @notice Returns `actedInBlock`. GasDeposits pays for an update that advances this number.
