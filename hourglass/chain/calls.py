@@ -81,7 +81,7 @@ class BaseCall:
 
     @property
     def overdraft_account(self) -> Address | None:
-        """The sponsor in whose name an urgent call may overdraw the spending limit for third parties."""
+        """The sponsor in whose name this call may overdraw the spending limit for third parties."""
         return None
 
     @property

@@ -3,6 +3,7 @@
 With the default interval, ticks are due at 12 s, 72 s and so on, and each reads the state of 36 s earlier.
 """
 
+import asyncio
 import re
 from dataclasses import replace
 from types import SimpleNamespace
@@ -14,12 +15,14 @@ from simulation.watch_network import change_target, read_verdict, simulate_watch
 
 from hourglass import Call
 from hourglass.certificate.certification import decode_certificate
+from hourglass.chain.transactions.pricing import reimbursable_price
 from hourglass.devtools.simulator.watch_target import FORWARDER, SERVE, TARGET, encode_serve
 from hourglass.extensions.delivery.audit.job import FeedAuditWork
 from hourglass.extensions.delivery.audit.witness import Witness
 from hourglass.extensions.delivery.contracts.feed_events import read_identity
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.records.progress import parse_progress
+from hourglass.testing.fakes.chain import forwarder_rules
 from hourglass.workflow.actions import Action, encode_action
 from messages.types import Attestation, Refusal
 
@@ -107,6 +110,25 @@ def test_a_due_call_that_is_never_mined_makes_the_service_unhealthy_until_it_is(
     assert target_of(simulate_watch([20], script)).served == b"\0"
 
 
+@pytest.mark.parametrize(("used_gas", "verdict"), [(320_000, ()), (700_000, ("feed_unpaid",))])
+def test_the_deposit_must_pay_for_an_action_like_the_last(
+    monkeypatch: pytest.MonkeyPatch, used_gas: int, verdict: tuple[str, ...]
+) -> None:
+    async def script(run: Run) -> None:
+        await until(140)
+        chain = run.node.source.chain
+        read_receipt = type(chain).receipt
+
+        async def receipt(self, tx_hash):
+            return replace(await read_receipt(self, tx_hash), gas_used=used_gas)
+
+        monkeypatch.setattr(type(chain), "receipt", receipt)
+        monkeypatch.setattr(forwarder_rules, "DEPOSIT_WEI", 600_000 * reimbursable_price(await chain.fees()))
+        assert tuple(code for code in await read_verdict(run) if code == "feed_unpaid") == verdict
+
+    assert target_of(simulate_watch([20], script)).served == b"\0"
+
+
 def test_a_reverting_call_is_green_on_no_page_until_the_target_accepts_it() -> None:
     async def crawl(run: Run) -> dict[str, str]:
         async with visit_console(run.node) as visitor:
@@ -133,7 +155,7 @@ def test_a_reverting_call_is_green_on_no_page_until_the_target_accepts_it() -> N
         await until(330)
         assert (await read_verdict(run), (await read_calls_progress(run))[1]) == (HEALTHY, False)
         await crawl(run)  # This view makes the console read the service again.
-        await until(340)
+        await asyncio.sleep(15)  # the reading makes about a hundred requests
         pages = await crawl(run)
         assert badges_of(pages["/console/streams"]) == [("done", "Healthy")]
         assert re.search(

@@ -157,7 +157,7 @@ class TransactionSender:
     async def _send(self, call: Call, cause: TransactionCause) -> Receipt:
         while True:
             # Anyone can keep the cooldown running with a call that is too large for the limit.
-            if not call.is_urgent:
+            if not call.is_urgent and call.overdraft_account is None:
                 self.spending.require_third_party_cap_not_reached(cause)
             if isinstance(call, SubmitPhaseResult):
                 tracked = await self._enqueue_for_batch(call, cause)

@@ -27,9 +27,9 @@ The rest is reserved for third parties that pay a fee. Their gas counts against 
 reimburses it.
 """
 OVERDRAFT_PERCENT = 100
-"""Percentage by which urgent calls may exceed the third-party budget, because anyone can use that budget up."""
+"""Percentage by which urgent updates and actions may exceed the third-party budget, which anyone can use up."""
 SPONSOR_OVERDRAFT_PERCENT = 50
-"""Percentage of the third-party budget that one sponsor's urgent calls may lose or tie up and still use the overdraft.
+"""Percentage of the third-party budget that one sponsor's calls may lose or tie up and still use the overdraft.
 
 A sponsor can make its own calls revert, so it must not be able to use up the overdraft of the others.
 """
@@ -105,8 +105,8 @@ class SpendingLimits:
     """Total cost of this process's mined transactions, in wei."""
     credited_wei: int = field(default=0, init=False)
     """Total ether that the fee vault credited to the account in this process's transactions, in wei."""
-    _urgent_losses: dict[Address, Budget] = field(default_factory=dict, init=False)
-    """The losses of urgent calls by sponsor. Sponsors without a loss in the last 24 hours are removed."""
+    _sponsor_losses: dict[Address, Budget] = field(default_factory=dict, init=False)
+    """The losses of the last 24 hours by sponsor, from calls that may use the overdraft."""
     _capped_until: dict[TransactionCause, float] = field(default_factory=dict, init=False)
 
     @property
@@ -177,7 +177,7 @@ class SpendingLimits:
         self, call: Call, cause: TransactionCause, more_wei: int, nonces: NonceTracker, percent: int = 100
     ) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if a third-party transaction would exceed the third-party budget, or
-        use the part of the daily budget that is reserved for creators. An urgent call may use its sponsor's overdraft.
+        use the part of the daily budget that is reserved for creators. Some calls may use their sponsor's overdraft.
         """
         if cause is TransactionCause.CREATOR or not more_wei:
             return
@@ -189,7 +189,8 @@ class SpendingLimits:
             own_wei = sum(tracked.reserved_wei for tracked in own)
             if self._fits_overdraft(sponsor, more_wei, reserved_wei, own_wei):
                 return
-        self._capped_until[cause] = loop_time() + CAPPED_COOLDOWN_S
+        else:
+            self._capped_until[cause] = loop_time() + CAPPED_COOLDOWN_S
         raise ChainError(
             Reason.STRANGERS_CAPPED, f"The transaction could cost {more_wei} wei more, which exceeds {limit}."
         )
@@ -203,9 +204,9 @@ class SpendingLimits:
         return None
 
     def _fits_overdraft(self, sponsor: Address, more_wei: int, reserved_wei: int, own_wei: int) -> bool:
-        """`own_wei` is the part of `reserved_wei` that the sponsor's urgent calls tie up."""
+        """`own_wei` is the part of `reserved_wei` that the sponsor's own calls tie up."""
         now, shared = loop_time(), self.third_party_budget
-        losses = self._urgent_losses.get(sponsor, Budget(shared.limit_wei))
+        losses = self._sponsor_losses.get(sponsor, Budget(shared.limit_wei))
         fits_share = losses.can_afford(more_wei, own_wei, now, SPONSOR_OVERDRAFT_PERCENT)
         return fits_share and shared.can_afford(more_wei, reserved_wei, now, 100 + OVERDRAFT_PERCENT)
 
@@ -226,14 +227,14 @@ class SpendingLimits:
         self.budget.spend(tracked.nonce, receipt.net_cost_wei, loop_time())
         self.third_party_budget.spend(tracked.nonce, lost_wei, loop_time())
         if (sponsor := tracked.overdraft_account) is not None:
-            self._record_urgent_loss(sponsor, tracked.nonce, lost_wei)
+            self._record_sponsor_loss(sponsor, tracked.nonce, lost_wei)
         if not tracked.is_counted:
             self.gas_used += receipt.gas_used
             self.spent_wei += receipt.cost_wei
             self.credited_wei += receipt.credited_wei
             tracked.is_counted = True
 
-    def _record_urgent_loss(self, sponsor: Address, nonce: int, wei: int) -> None:
-        now, losses = loop_time(), self._urgent_losses
+    def _record_sponsor_loss(self, sponsor: Address, nonce: int, wei: int) -> None:
+        now, losses = loop_time(), self._sponsor_losses
         losses.setdefault(sponsor, Budget(self.third_party_budget.limit_wei)).spend(nonce, wei, now)
-        self._urgent_losses = {account: lost for account, lost in losses.items() if lost.used_wei(now) > 0}
+        self._sponsor_losses = {account: lost for account, lost in losses.items() if lost.used_wei(now) > 0}

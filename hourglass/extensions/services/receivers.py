@@ -135,7 +135,8 @@ class ReceiverReader:
             yield obstacle
         uses_deposit = not receiver.is_pulled and (receiver.feed is not None or not self._is_source)
         # A rare need would show too late that the deposit cannot pay for an action.
-        least_gas = ACTION.gas if sends_calls(self.latest.definition.phases[receiver.phase]) else 0
+        is_forwarder = sends_calls(self.latest.definition.phases[receiver.phase])
+        least_gas = await self._expected_action_gas(receiver) if is_forwarder else 0
         target = receiver.address if receiver.feed else self.deliveries
         if uses_deposit and (refusal := await self._gas_refusal(target, least_gas)):
             reason = Reason.FEED_UNPAID if receiver.feed else Reason.DELIVERY_UNPAID
@@ -182,12 +183,24 @@ class ReceiverReader:
         deposits = await GasDeposits.of_sponsor(self.window.chain, self.latest.creator)
         return bool((await deposits.target(self.latest.creator, target)).max_gas)
 
+    async def _expected_action_gas(self, receiver: Receiver) -> int:
+        """Return the gas of the forwarder's latest action, or else that of its checks alone."""
+        logs = await self.update_logs(receiver)
+        receipt = await self.window.chain.receipt(logs[-1].tx_hash) if logs else None
+        forwarder = await self._consumer_of(self.latest, receiver.phase)
+        if receipt is None or forwarder is None:
+            return ACTION.gas
+        # Anyone can relay an action inside a larger transaction.
+        return min(max(receipt.gas_used, ACTION.gas), ACTION.gas + forwarder.gas_limit)
+
     async def _gas_refusal(self, target: Address, least_gas: int) -> str:
         """Return why the author's gas deposit would not pay. Without a deposit, an aggregator may pay by agreement."""
         chain, creator = self.window.chain, self.latest.creator
         deposits = await GasDeposits.of_sponsor(chain, creator)
         if not (settings := await deposits.target(creator, target)).max_gas:
             return ""
+        if settings.max_gas < least_gas:
+            return f"An action needs about {least_gas:,} gas, but the deposit pays for at most {settings.max_gas:,}."
         account = await deposits.account(creator)
         relayer = next(iter(account.relayers), ZERO_ADDRESS)
         offer = evaluate_terms(account, settings, relayer, await chain.fees(), self.window.head.timestamp)
@@ -199,7 +212,7 @@ class ReceiverReader:
         if most >= least_gas:
             return ""
         return (
-            f"An action needs over {least_gas:,} gas, but at the current gas price, the gas deposit pays an "
+            f"An action needs about {least_gas:,} gas, but at the current gas price, the gas deposit pays an "
             f"aggregator for only {most:,} more today."
         )
 

@@ -6,6 +6,8 @@ import pytest
 
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.devtools.bench.monthly_gas import SCENARIOS
+from hourglass.operations.declared.split import Needs, split_funding
+from hourglass.operations.project.settings import load_project
 
 PAGE = (Path(__file__).parents[3] / "docs" / "concepts" / "monthly-costs.md").read_text("utf-8")
 ROWS = [line.strip("| ").split(" | ") for line in PAGE.splitlines() if line.startswith("| `")]
@@ -32,3 +34,14 @@ def test_the_readme_rounds_the_figures_of_this_page(template: str) -> None:
     quoted = [row[2:] for row in rows if row[0] == f"`{template}`"]
     months = [row for row in ROWS if row[0] == f"`{template}`"]
     assert quoted == [[f"{float(gas):.2f}", f"{-float(author):.2f}"] for _, author, *_, gas, _ in months]
+
+
+def test_the_keepers_readme_states_how_many_actions_use_up_a_day() -> None:
+    template = Path(__file__).parents[3] / "hourglass" / "templates" / "keeper"
+    funding = load_project(template).funding
+    gas = split_funding(funding, Needs(schedules=1, renewals=True, forwarders=True), 1).gas
+    assert gas.per_day == pytest.approx(funding.per_day / 3)
+    assert gas.per_day / (370_000 * 20 * 10**9) == pytest.approx(45, abs=1)
+    assert "third of `per_day` is spent: about 45 times at 20 gwei" in (template / "README.md").read_text(
+        "utf-8"
+    )

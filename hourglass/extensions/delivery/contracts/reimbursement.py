@@ -40,6 +40,16 @@ class ReimbursedFeedUpdate(CallContract):
 
 
 @dataclass(frozen=True, slots=True)
+class ReimbursedAction(ReimbursedFeedUpdate):
+    """A `GasDeposits.updateFeed` call for a forwarder. It soon expires, so other creators must not keep it out."""
+
+    @property
+    def overdraft_account(self) -> Address | None:
+        """The owner of the gas deposit."""
+        return self.sponsor
+
+
+@dataclass(frozen=True, slots=True)
 class UrgentFeedUpdate(ReimbursedFeedUpdate):
     """A `GasDeposits.updateFeedFromReserve` call."""
 

@@ -43,6 +43,7 @@ from hourglass.extensions.delivery.contracts.reimbursement import (
     FORWARDING_GAS,
     GasReservations,
     Offer,
+    ReimbursedAction,
     ReimbursedFeedUpdate,
     Reimbursements,
     UrgentFeedUpdate,
@@ -198,12 +199,15 @@ class StreamFeedWork(Work[TrackedFeed]):
             tracked.shorten_backoff()
 
     def _awaits_leader(self, tracked: TrackedFeed) -> bool:
-        """Return True if this node is a backup whose last calls reverted, and which therefore only simulates.
+        """Return True if this node is a backup whose last attempt failed, and which therefore only simulates.
 
-        The leader has failed for the same reason, so its turn begins when calls would succeed again.
+        The leader has probably met the same revert or gas price, so its turn begins again.
         """
-        has_reverted = tracked.value.sends_calls and tracked.progress.state is WorkState.FAILING
-        return has_reverted and bool(self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]))
+        progress = tracked.progress
+        has_failed = tracked.value.sends_calls and (
+            progress.state is WorkState.FAILING or progress.delays > 0
+        )
+        return has_failed and bool(self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]))
 
     def _should_update(self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None) -> bool:
         """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.
@@ -383,6 +387,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     ) -> str:
         """Send an update through the gas deposit, or return the reason why the deposit would not pay."""
         creator, kind = tracked.value.creator, UrgentFeedUpdate if is_urgent else ReimbursedFeedUpdate
+        kind = ReimbursedAction if tracked.value.sends_calls else kind
         function = "updateFeedFromReserve" if is_urgent else "updateFeed"
         paid = build_call(offer.deposits, function, creator, feed.account, proof.encode())
         call = kind(

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 import pytest
@@ -12,15 +13,23 @@ from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from aggregator.streams import ProvenStreamValue
 from hourglass import Call, Consumer
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.transactions.nonces import NonceTracker
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
 from hourglass.devtools.simulator.network import derive_account
 from hourglass.devtools.simulator.watch_target import FORWARDER, SERVE, TARGET, Need, WorkQueue, queue_in
 from hourglass.devtools.simulator.workflows import watch_workflow
+from hourglass.errors import ChainError
 from hourglass.extensions.delivery.console_notes import describe_feeds
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
-from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+from hourglass.extensions.delivery.contracts.reimbursement import (
+    ReimbursedAction,
+    ReimbursedFeedUpdate,
+    Reimbursements,
+)
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.testing.chain_under_test import MAIN_SET_ID, open_memory_chain
 from hourglass.testing.fakes.chain import forwarder_rules
@@ -42,6 +51,7 @@ LED_BY_BACKUP = next(
 )
 
 
+ETHER = 10**18
 UP_TO_DATE = [("up to date", "")] * 2
 
 
@@ -63,6 +73,7 @@ class Scene:
     new_forwarders: dict[int, Address] = field(default_factory=dict)
     """The versions that act through another forwarder."""
     works: list[StreamFeedWork] = field(default_factory=list)
+    limits: list[SpendingLimits] = field(default_factory=list)
     final_reports: list[tuple[str, str]] = field(default_factory=list)
 
     def forwarder_of(self, version: int) -> Address:
@@ -73,11 +84,15 @@ class Scene:
             return Consumer(self.forwarder_of(int.from_bytes(workflow)), self.gas_limit)
 
         chain = DistantChain(self.ledger, epoch=self.epoch, latency_s=0.05)
+        sender = TransactionSender(
+            chain, ACCOUNTS[address], spending=SpendingLimits(third_party_budget=Budget(ETHER))
+        )
+        self.limits.append(sender.spending)
         work = StreamFeedWork(
             turns=LeaderRotation(address, TimingConfig(block_s=BLOCK_S), tuple(ACCOUNTS)),
             chain=chain,
             consumer_of=consumer_of,
-            send=TransactionSender(chain, ACCOUNTS[address]).send,
+            send=partial(sender.send, cause=TransactionCause.PAYING_STRANGER),
             sender=address,
             creators=frozenset({CREATOR} if is_allowlisted else ()),
             reimbursements=Reimbursements(chain, address),
@@ -314,6 +329,40 @@ def test_a_call_with_the_highest_gas_limit_is_sent(monkeypatch: pytest.MonkeyPat
         await scene.ticks(12, 120)
 
     assert play([24], story).sent == [(72, LEADER)]
+
+
+@pytest.mark.parametrize(("lost_wei", "sent"), [(ETHER, [(72, LEADER)]), (2 * ETHER, [])])
+def test_an_action_overdraws_the_limit_that_others_have_used_up(lost_wei: int, sent: list) -> None:
+    async def story(scene: Scene) -> None:
+        for limits in scene.limits:
+            limits.third_party_budget.spend(10**6, lost_wei, now())
+        await scene.ticks(12, 180)
+
+    assert play([24], story).sent == sent
+
+
+@pytest.mark.parametrize("kind", [ReimbursedAction, ReimbursedFeedUpdate])
+def test_a_neighbours_oversized_call_delays_no_action(kind: type) -> None:
+    async def story(scene: Scene) -> None:
+        oversized = kind(GAS_DEPOSITS, b"", sponsor=TARGET), TransactionCause.PAYING_STRANGER, 2 * ETHER
+        for at in range(12, 180, 12):
+            with pytest.raises(ChainError):
+                scene.limits[0].require_third_party_budget(*oversized, NonceTracker())
+            await scene.tick(at)
+
+    assert play([24], story).sent == [(72, LEADER)]
+
+
+@pytest.mark.parametrize("every", [12, 60])
+@pytest.mark.parametrize("spike_s", [130, 190, 250, 310])
+def test_after_a_gas_spike_only_the_leader_sends(every: int, spike_s: int) -> None:
+    async def story(scene: Scene) -> None:
+        for at in range(every, spike_s + 120, every):
+            for limits in scene.limits:
+                limits.max_fee_gwei = 0.001 if at < spike_s else 500
+            await scene.tick(at)
+
+    assert [sender for _, sender in play([24], story).sent] == [LEADER]
 
 
 def test_without_a_deposit_nothing_is_sent_until_the_creator_funds_one() -> None:
