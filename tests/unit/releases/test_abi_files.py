@@ -111,7 +111,11 @@ def test_an_abi_file_that_only_a_handler_reads_is_bundled(tmp_path: Path, top: s
 
 @pytest.mark.parametrize(
     ("abi", "cause"),
-    [("'abi/Missing.json'", "does not exist"), ("Path('../Target.json')", "does not exist"), ("PATH", "omits")],
+    [
+        ("'abi/Missing.json'", "does not exist"),
+        ("Path('../Target.json')", "does not exist"),
+        ("PATH", "omits"),
+    ],
 )
 def test_an_abi_file_that_a_handler_would_lack_fails_the_build(tmp_path: Path, abi: str, cause: str) -> None:
     with pytest.raises(ReleaseError, match=f"workflow.py, line .* {cause}"):
