@@ -215,7 +215,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has reached its daily spending limit for unsponsored (third-party) executions."
-          description: "Sponsored and paid executions continue. For who is affected and what to do, see docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
+          description: "Sponsored executions continue, but paid ones, feed updates and actions of keepers may wait too. For who is affected and what to do, see docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
 
       - alert: HourglassDeliveryGivenUp
         expr: >-

@@ -133,7 +133,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, call: submit_phase_result, outcome: strangers_capped}
             exp_annotations:
               summary: "a has reached its daily spending limit for unsponsored (third-party) executions."
-              description: "Sponsored and paid executions continue. For who is affected and what to do, see docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
+              description: "Sponsored executions continue, but paid ones, feed updates and actions of keepers may wait too. For who is affected and what to do, see docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
 
   - name: one operator of two is silent, a phase has no quorum, an account runs dry
     interval: 1m

@@ -302,7 +302,8 @@ RULES = (
         0,
         AlertSeverity.WARNING,
         "{{ $labels.instance }} has reached its daily spending limit for unsponsored (third-party) executions.",
-        "Sponsored and paid executions continue. For who is affected and what to do, see "
+        "Sponsored executions continue, but paid ones, feed updates and actions of keepers may wait too. "
+        "For who is affected and what to do, see "
         "docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions.",
     ),
     Rule(

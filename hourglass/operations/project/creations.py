@@ -13,7 +13,7 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
-from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import MAX_SIMULATION_GAS
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, ConfigError
@@ -31,6 +31,9 @@ FORWARD = "0x6000600060006000600073{address}5a{opcode}3d600060003e602e573d6000fd
 """EVM code that runs an address's code without calldata, and returns or reverts with its output."""
 CREATE = "0x3660006000373660006000f03d600060003e6019573d6000fd5b00"
 """EVM code that creates a contract from its calldata. Unlike the proxy, it passes on the constructor's revert data."""
+WITHOUT_REASON = (
+    "it reverted without a reason, as it does if the contract's code exceeds the chain's size limit"
+)
 SIMULATION_ERRORS = (ChainError, ConfigError, RpcRefusedError)
 
 Overrides = dict[str, dict[str, str]]
@@ -97,6 +100,9 @@ async def check_callers(
                         await _create_libraries(fork, creator, creation)
                         if await _depends_on_caller(fork, creator, creation.code, address):
                             check.dependent.append(creation.name)
+                        elif not await fork.has_code(address):
+                            # The comparison may have run the constructor without a real creation's limits.
+                            await _simulate_creation(fork.rpc, creator, creation)
                     except SIMULATION_ERRORS as error:
                         is_certain = _is_revert(error) and await _always_reverts(
                             chain, creator, creation, [earlier for _, earlier in planned[:index]]
@@ -119,7 +125,7 @@ def _is_revert(error: Exception) -> bool:
 
 def _describe(error: Exception) -> str:
     if isinstance(error, RpcRefusedError) and error.is_revert:
-        return f"it reverted with {error_text(error.data)}" if error.data else "it reverted without a reason"
+        return f"it reverted with {error_text(error.data)}" if error.data else WITHOUT_REASON
     return str(error)
 
 
@@ -132,13 +138,18 @@ async def _always_reverts(
         return False  # the real chain does not have those contracts yet
     if await chain.has_code(creation.create2_address):
         return False  # a second creation always fails
-    data = create2_salt(creation.name) + creation.code
     try:
-        call = {"from": str(creator), "to": str(FACTORY), "data": f"0x{data.hex()}"}
-        await chain.rpc.request("eth_call", call, "latest")
+        await _simulate_creation(chain.rpc, creator, creation)
     except (ChainError, RpcRefusedError) as error:
         return _is_revert(error)
     return False
+
+
+async def _simulate_creation(rpc: RpcConnection, creator: Address, creation: Creation) -> None:
+    data = create2_salt(creation.name) + creation.code
+    await rpc.request(
+        "eth_call", {"from": str(creator), "to": str(FACTORY), "data": f"0x{data.hex()}"}, "latest"
+    )
 
 
 async def _create_libraries(fork: Fork, creator: Address, creation: Creation) -> None:

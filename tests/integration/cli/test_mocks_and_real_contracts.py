@@ -293,10 +293,15 @@ async def test_a_constructor_that_cannot_be_simulated_does_not_hide_a_later_owne
         await rehearsal.deploy()
 
 
+@pytest.mark.parametrize(
+    "code",
+    [REVERTS, "620110005ff3", "303b6008575f5ffd5b" + PLAIN],
+    ids=["reverts", "too large", "calls itself"],
+)
 async def test_a_constructor_that_reverts_is_rejected_before_the_first_transaction(
-    rehearsal: Project,
+    rehearsal: Project, code: str
 ) -> None:
-    rehearsal.write("contracts: {A: [Plain], B: [Reverts]}", Plain=PLAIN, Reverts=REVERTS)
+    rehearsal.write("contracts: {A: [Plain], B: [Reverts]}", Plain=PLAIN, Reverts=code)
     before = await rehearsal.chain.head()
     with pytest.raises(ConfigError, match="constructor of B fails"):
         await rehearsal.deploy()

@@ -160,13 +160,13 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
-        before, tracked.limited_at = tracked.stored, None
+        before, awaits_leader, tracked.limited_at = tracked.stored, self._awaits_leader(tracked), None
         tracked.expire_previous(self.now)
         declined = await self._refresh_feed(tracked)
         due = tracked.sendable_keys()
         tracked.take_second_call(due, self.now)
         if tracked.consumer is not None and due and not self.stopping.is_set():
-            if self._awaits_leader(tracked):
+            if awaits_leader:
                 await self._fit(tracked, tracked.consumer, due, None)
             elif self._should_update(tracked, before):
                 declined = await self._update_feed(tracked, tracked.consumer)
@@ -195,19 +195,18 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.record_failure(error)
         super().schedule_retry(tracked, error)
         if error.reason in NODE_LIMIT_REASONS:
-            tracked.limited_at = self.now
+            # The limits are checked after a successful simulation.
+            tracked.limited_at, tracked.revert_data = self.now, b""
             tracked.shorten_backoff()
 
     def _awaits_leader(self, tracked: TrackedFeed) -> bool:
-        """Return True if this node is a backup whose last attempt failed, and which therefore only simulates.
+        """Return True for a backup whose last attempt reverted or met a limit, and which therefore only simulates.
 
         The leader has probably met the same revert or gas price, so its turn begins again.
         """
-        progress = tracked.progress
-        has_failed = tracked.value.sends_calls and (
-            progress.state is WorkState.FAILING or progress.delays > 0
-        )
-        return has_failed and bool(self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]))
+        has_failed = tracked.progress.state is WorkState.FAILING or tracked.limited_at is not None
+        is_backup = bool(self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]))
+        return tracked.value.sends_calls and has_failed and is_backup
 
     def _should_update(self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None) -> bool:
         """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.

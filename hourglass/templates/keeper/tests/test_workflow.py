@@ -17,7 +17,7 @@ async def test_nothing_is_called_while_no_upkeep_is_due() -> None:
 
 async def test_a_due_upkeep_is_performed_once_with_its_perform_data() -> None:
     actions = list[DeliveredResult]()
-    forwarder = {contract_address("Forwarder"): actions.append}
-    async with memory_network(keeper, chain={target: DUE}, consumers=forwarder) as network:
+    forwarder = contract_address("Forwarder")
+    async with memory_network(keeper, chain={target: DUE}, consumers={forwarder: actions.append}) as network:
         await network.delivered(await network.execute(), upkeep)
     assert [action.value.calls for action in actions] == [(target.performUpkeep(b"auctions 0 and 2"),)]

@@ -365,6 +365,40 @@ def test_after_a_gas_spike_only_the_leader_sends(every: int, spike_s: int) -> No
     assert [sender for _, sender in play([24], story).sent] == [LEADER]
 
 
+def test_an_endpoint_error_does_not_cost_the_backup_an_hourly_tick() -> None:
+    async def story(scene: Scene) -> None:
+        await scene.tick(0)
+        await asyncio.sleep(30)
+        scene.works[0].chain.is_down = True
+        await scene.tick(60)
+        for pause_s, is_down in ((23, True), (2, False)):
+            await asyncio.sleep(pause_s)
+            scene.works[1].chain.is_down = is_down
+
+    assert play([24], story).sent == [(120, BACKUP)]
+
+
+def test_a_revert_that_has_ended_is_not_blamed_for_a_later_obstacle() -> None:
+    async def story(scene: Scene) -> None:
+        scene.change_target(reverts_during=range(scene.epoch + 100))
+        await scene.ticks(12, 84)
+        for limits in scene.limits:
+            limits.max_fee_gwei = 0.001
+        await scene.ticks(96, 240)
+        assert [scene.report(aggregator)[1] for aggregator in (0, 1)] == ["", ""]
+
+    assert play([24], story).sent == []
+
+
+@pytest.mark.parametrize(("gas_limit", "gwei"), [(500_000, 450), (2_000_000, 150), (10_000_000, 35)])
+def test_the_default_limit_admits_an_action_at_the_documented_gas_price(gas_limit: int, gwei: int) -> None:
+    async def story(scene: Scene) -> None:
+        scene.gas_limit, scene.ledger.base_fee_wei = gas_limit, gwei * 10**9
+        await scene.ticks(12, 120)
+
+    assert play([24], story, is_allowlisted=True).sent == [(72, LEADER)]
+
+
 def test_without_a_deposit_nothing_is_sent_until_the_creator_funds_one() -> None:
     async def story(scene: Scene) -> None:
         scene.change_forwarder(is_funded=False)
