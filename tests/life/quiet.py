@@ -88,6 +88,8 @@ def _is_recovering(world) -> bool:
         return (
             TABLE_TOO_OLD in ended
         )  # Rejected events are in their backoff, also those that lead to no work.
+    if world.service.forwarder is not None and any(cause.is_obstacle for cause in ended):
+        return True  # Nothing is outstanding while an idle keeper's start or renewal is in its backoff.
     recent = takewhile(lambda firing: firing.at > now() - MINUTE, reversed(world.alerts.firings))
     return bool(ended) and any(firing.text.startswith("AgentMissesTicks") for firing in recent)
 
@@ -152,5 +154,9 @@ def count_skipped_ticks(world, seconds):
                     count.add(Tick(last), count.before(Tick(latest + 1)) + last - latest)
             # After an outage, a slow stream's next tick falls into the skip.
             would_resume = ticks.interval_s > RESUME_S and operator.is_online and not _is_blocked(world)
-            if (is_current or would_resume) and (own := node.io.missed_ticks._find(slot)) is not None:
+            if (own := node.io.missed_ticks._find(slot)) is None:
+                continue
+            # A renewed stream has no quorum, but its remaining operators keep observing it until its timeout.
+            is_observing = time - ticks.due_time(max(own.observed, default=0)) <= ticks.interval_s + BLOCK_S
+            if is_current or would_resume or is_observing:
                 own.first_tick = ticks.tick_at(time + seconds + BLOCK_S)

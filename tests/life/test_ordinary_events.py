@@ -138,7 +138,8 @@ def test_an_orphaned_event_freezes_nobody_and_raises_no_alert():
     assert world.status.readings[-1][1].state is ServiceState.HEALTHY
 
 
-def test_the_monitor_follows_a_new_table_once_its_own_has_no_quorum():
+@pytest.mark.parametrize("template", ["security-monitor", "keeper"])
+def test_a_watcher_follows_a_new_table_once_its_own_has_no_quorum(template):
     async def script(world):
         for operator in world.operators[:2]:
             operator.is_retired = True
@@ -147,7 +148,7 @@ def test_the_monitor_follows_a_new_table_once_its_own_has_no_quorum():
         await world.sleep(MINUTE)
         await demand(world)
 
-    (work,) = run("security-monitor", script, HOUR).service.works
+    (work,) = run(template, script, HOUR).service.works
     assert work.done_at < LAUNCHED_S + 10 * MINUTE
 
 
