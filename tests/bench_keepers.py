@@ -34,6 +34,8 @@ from hourglass.workflow import abi
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import DAY_S
 
+MAX_LOSS_GAS = 1_200
+"""The gas deposit pays slightly less than a call costs."""
 (KEEPER,) = (scenario for scenario in SCENARIOS if scenario.template == "keeper")
 UNTIL_KEEPER = replace(
     KEEPER,
@@ -153,7 +155,8 @@ async def assert_the_shipped_funding_acts_at_100_gwei(folder: Path) -> None:
         assert await act(execution)
         await set_base_fee(service, 100)
         for sent in service.sent[Step.FORWARDED_CALL]:
-            assert 0 <= sent.net_wei < sent.cost_wei / 20, "the aggregator gets its gas back, and little more"
+            assert -MAX_LOSS_GAS * sent.price_wei < sent.net_wei < sent.cost_wei / 20
+        assert service.sent[Step.FORWARDED_CALL][1].net_wei < 0, "a needless action gains its sender nothing"
         # The successor starts while this execution still holds its lock.
         await service.start()
         assert await service.vault.escrow(execution.id) is not None

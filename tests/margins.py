@@ -12,7 +12,7 @@ DESTINATION_PRICE_DIVISOR = 10
 def assert_everybody_gains_but_not_by_sending(month: Month) -> None:
     """Require a gain for each operator, each aggregator and the AVS, and a loss on each call before the payout.
 
-    A forwarder's action is the exception. No fee grows with the actions, so each must return its gas.
+    A forwarder's action is the exception. Its sender keeps the storage refund that the template's upkeep earns.
     """
     gains = month.balances
     updates_wei = month.weights[Step.FEED_UPDATE] * sum(sent.net_wei for sent in month.sent[Step.FEED_UPDATE])

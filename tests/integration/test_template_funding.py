@@ -107,12 +107,12 @@ async def test_one_aggregator_makes_the_forecast_actions_and_resumes_after_midni
         done = 0
         while await act(execution, 240):
             done += 1
-        # The forecast allows for a more expensive upkeep, and for an absent operator.
+        # The forecast assumes 1.3 times the gas of this upkeep, and reserves that of four more for an absent operator.
         assert (
             12
             < forecast["actions per day and aggregator"]
             <= done
-            < 1.5 * forecast["actions per day and aggregator"]
+            < 1.7 * forecast["actions per day and aggregator"]
         )
         await next_day(service)
         assert await act(execution)

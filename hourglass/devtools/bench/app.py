@@ -361,7 +361,7 @@ def gas(
         if months:
             balances = [{"template": month.pop("template"), **month.pop("balances")} for month in months]
             actions = [
-                {"template": balance["template"], **{name: month.pop(name, None) for name in ACTION_COLUMNS}}
+                {"template": balance["template"], **{name: month.pop(name, "") for name in ACTION_COLUMNS}}
                 for balance, month in zip(balances, months, strict=True)
             ]
             print_rows(output, "Gas per month", months)
