@@ -627,7 +627,7 @@ MUTANTS = (
         "watch: a backup sends at once after a revert",
         "the leader and the backup send the same action, and one pays for a revert",
         "hourglass/extensions/delivery/jobs/stream_feeds.py",
-        "            if self._awaits_leader(tracked):",
+        "            if awaits_leader:",
         "            if False:",
         test="tests/unit/extensions/delivery/test_forwarder_work.py::test_a_reverting_call_is_sent_once_the_target_accepts_it",
     ),

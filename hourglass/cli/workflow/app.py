@@ -183,12 +183,13 @@ async def register(
     definition = workflow.compile()
     triggers = tuple(map(parse_address_argument, trigger_source or ()))
     findings = offline_findings(workflow, definition, triggers)
-    payer = await context.payer()
-    findings += await review_deployed_forwarders(payer.chain, network, workflow, payer.address)
     print_warnings(findings, definition)
+    payer = await context.payer()
+    deployed = await review_deployed_forwarders(payer.chain, network, workflow, payer.address)
+    print_warnings(deployed, definition)
     if errors := [
         finding.text
-        for finding in findings
+        for finding in (*findings, *deployed)
         if finding.severity is Severity.ERROR and finding.rule == FORWARDER_RULE
     ]:
         raise invalid_config_error(" ".join(errors))

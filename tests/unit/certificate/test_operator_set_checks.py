@@ -305,8 +305,8 @@ def test_a_phase_needs_tables_that_outlast_it_also_before_the_next_one(
 
 @pytest.mark.parametrize("template", templates())
 def test_a_template_can_start_at_any_time_on_a_new_avs_if_tables_are_late(template: str) -> None:
-    # Shorter executions of these two would exceed their goals in `bench gas`.
-    late_days = 1 if template in ("security-monitor", "yield") else 2
+    # Shorter executions of these three would exceed their goals in `bench gas`.
+    late_days = 1 if template in ("keeper", "security-monitor", "yield") else 2
     (entry,) = yaml.safe_load(PRESETS[Networks.mainnet].text())["operator_sets"]
     lasts_s = OperatorSetConfig(**entry).max_staleness_s
     late = replace(

@@ -162,6 +162,7 @@ def test_no_reason_stands_for_an_error_that_no_contract_has() -> None:
         "StreamMeter",
         "RemoteDeliveries",
         "RenewalAccount",
+        "StreamForwarder",
     )
     assert REASONS.keys() <= all_errors().union(*map(all_errors, others))
 

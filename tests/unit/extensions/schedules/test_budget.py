@@ -72,5 +72,8 @@ def test_a_fresh_deposit_raises_no_alert_and_refunds_count_as_ether(service: Ser
 
 
 def test_the_alert_comes_while_several_starts_are_left(service: Service) -> None:
-    left = 5 if starts_on_demand(service.funding.definition, service.usage.timing) else 2
+    timing = service.usage.timing
+    left = 5 if starts_on_demand(service.funding.definition, timing) else 2
+    if timing is not None and 2 * timing.interval_s > LOW_DEPOSIT_WARNING_S:
+        left = 1  # which runs for several days
     assert service.is_low(left * service.start_wei())
