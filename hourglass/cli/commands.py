@@ -62,7 +62,7 @@ SECTIONS = {
         ),
         "consumer": CommandEntry(
             "hourglass.cli.consumer.app:consumer",
-            "Inspect a consumer contract: a feed's latest answer, a forwarder's or guard's calls, or a starter's workflow.",
+            "Inspect a consumer contract: a feed's answer, a forwarder's or guard's calls, or a starter's workflow.",
         ),
         "policy": CommandEntry(
             "hourglass.cli.policy.app:app",

@@ -59,7 +59,7 @@ async def consumer(
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Inspect a consumer contract: a feed's latest answer, a forwarder's or guard's calls, or a starter's workflow.
+    """Inspect a consumer contract: a feed's answer, a forwarder's or guard's calls, or a starter's workflow.
 
     Also shows its trust policy, guard and bounds, and whether the contract lacks a permission or ether.
     For a custom contract that extends ResultConsumer, shows the workflow creator whose results it accepts.
