@@ -48,7 +48,7 @@ async def follow_guide(reader: SepoliaReader) -> None:
     balances: list[int] = []
     reader.before |= {"cast send $TARGET": stop_an_operator, "hourglass release close": await_health}
     await reader.follow()
-    assert await reader.read_balance("TEAM") - balances[0] > 55 * 10**16, (
+    assert await reader.read_balance("TEAM") - balances[0] > 9 * 10**17, (
         "most of the deposit returns at once"
     )
     assert not reader.before
