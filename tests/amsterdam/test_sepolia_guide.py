@@ -48,9 +48,7 @@ async def follow_guide(reader: SepoliaReader) -> None:
     balances: list[int] = []
     reader.before |= {"cast send $TARGET": stop_an_operator, "hourglass release close": await_health}
     await reader.follow()
-    assert await reader.read_balance("TEAM") - balances[0] > 9 * 10**17, (
-        "most of the deposit returns at once"
-    )
+    assert await reader.read_balance("TEAM") - balances[0] > 9 * 10**17, "most of the deposit returns at once"
     assert not reader.before
     assert_deposits_reach_the_avs_strategy(reader)
     assert_machines_share_no_files(reader)
