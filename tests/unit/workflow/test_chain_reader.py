@@ -264,7 +264,7 @@ def test_starting_event_keeps_its_position_in_another_process() -> None:
     assert (event.block, event.time, event.args(LENT), event.log) == (7, 84, (1, 5), mock.event.log)
 
 
-NOT_UTF8 = [b"\xff", b"caf\xc3", b"\xed\xa0\x80", b"\xc0\x80ok", "\U0010feff".encode()]
+NOT_UTF8 = [b"\xff", b"memo\xc3", b"\xed\xa0\x80", b"\xc0\x80ok", "\U0010feff".encode()]
 
 
 @pytest.mark.parametrize("memo", NOT_UTF8)

@@ -41,7 +41,7 @@ def test_utf8_is_decoded_as_usual() -> None:
     assert bytes_to_text("café 🙂 \ufffd".encode()) == "café 🙂 \ufffd"
 
 
-MEMO = bytes_to_text(b"caf\xff")
+MEMO = bytes_to_text(b"memo\xff")
 
 
 @pytest.mark.parametrize(
