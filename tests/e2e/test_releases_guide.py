@@ -92,7 +92,7 @@ def wait_for_scheduled_execution(terminal: Terminal, list_executions: str, rpc_u
 def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> None:
     terminal, wheels = Terminal(tmp_path), tmp_path / "wheels"
     wheels.mkdir()
-    (create, validate), (test,), (verify,) = (blocks(page, "sh") for page in (WRITE, TEST, MANAGE))
+    (create, validate), (test, _fork), (verify,) = (blocks(page, "sh") for page in (WRITE, TEST, MANAGE))
     serve, publish, status, upgrade, roll_back, schedule, list_executions, with_dependency = blocks(
         GUIDE, "sh"
     )
