@@ -15,7 +15,7 @@ from shared_chain import SharedChain
 
 from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
 from hourglass.common.logger import _setup_callbacks
-from hourglass.project.contract_addresses import CHAIN
+from hourglass.project.contract_addresses import CHAIN, _returned_addresses
 from hourglass.secrets.known import KNOWN
 from hourglass.testing.chain_under_test import ChainUnderTest
 
@@ -108,6 +108,10 @@ def _own_imports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     for name in sys.modules.keys() - earlier:
         if str(getattr(sys.modules[name], "__file__", "")).startswith(temporary):
             del sys.modules[name]
+    # A review loads every project whose contracts have been looked up.
+    for address, (folder, *_) in [*_returned_addresses.items()]:
+        if str(folder).startswith(temporary):
+            del _returned_addresses[address]
 
 
 @pytest.fixture(autouse=True)
