@@ -118,7 +118,7 @@ class SigningIO(Protocol):
 
 
 class VerifiedEvent(NamedTuple):
-    """What an operator found when it looked up an execution's starting event."""
+    """The result of an operator's lookup of an execution's starting event."""
 
     payload: bytes | None
     """The payload with the full event data, if the on-chain payload contains only the hash of that data."""

@@ -50,7 +50,7 @@ class ContractCalls:
     state_machine: Address
     machine: Contract
     _full_probe_gas: int | None = field(default=None, init=False, repr=False, compare=False)
-    """What `GAS_PROBE` returns if the endpoint provides all of `GAS_CAP`."""
+    """The output of `GAS_PROBE` if the endpoint provides all of `GAS_CAP`."""
 
     async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
         """Call a contract at exactly this block (EIP-1898) and return its return data.

@@ -14,6 +14,7 @@ from typing import Any, TypeVar, Union, get_args, get_origin
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.workflow.abi_signatures import SELECTOR_BYTES
 from hourglass.workflow.calls import Call
 from hourglass.workflow.definition import MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
@@ -22,7 +23,6 @@ from hourglass.workflow.value_codecs import ValueType, type_name
 
 T = TypeVar("T")
 ACTION_HEADER, CHAIN_ID, CALL_HEADER = struct.Struct(">20sQ32sI"), struct.Struct(">Q"), struct.Struct(">20sH")
-SELECTOR_BYTES = 4
 MAX_TICK_CALL_BYTES = MAX_ACTION_BYTES - ACTION_HEADER.size - CHAIN_ID.size
 """The room for a tick's calls, each of which takes 22 bytes more than its calldata."""
 

@@ -20,7 +20,7 @@ ADDRESS_TEXT = re.compile(r"0[xX][0-9a-fA-F]{40}")
 
 
 def address_bytes(value: object) -> bytes | None:
-    """Return the 20 bytes of an address in any form and letter case, or None if the value is no address."""
+    """Return the 20 bytes of an address in any form and letter case, or None if the value is not an address."""
     if isinstance(value, HasAddress):
         value = value.address
     if isinstance(value, str):
@@ -89,10 +89,10 @@ def make_comparable(value: Any) -> Any:
 
 
 def author_address(value: object) -> Address:
-    """Convert an address in any form to the type that authors get. Raises ValueError if it is no address."""
+    """Convert an address in any form to the type that authors get. Raises ValueError if it is not an address."""
     return value if type(value) is AuthorAddress else AuthorAddress(to_address(value))
 
 
 def address_text(value: object) -> str:
-    """Convert an address in any form to the string that calls return. Raises ValueError if it is no address."""
+    """Convert an address in any form to the string that calls return. Raises ValueError if it is not an address."""
     return AddressText(to_address(value))

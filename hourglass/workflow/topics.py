@@ -75,7 +75,7 @@ def _is_text(data: bytes) -> bool:
 def can_be_logged(parameter: Parameter, topic: bytes) -> bool:
     """Return True if a value of the parameter's type can have this topic."""
     if is_hashed(parameter):
-        # A padded address or number is no hash.
+        # A padded address or number is not a hash.
         return any(topic[: WORD - ADDRESS_BYTES])
     try:
         decode_topic(parameter, topic)

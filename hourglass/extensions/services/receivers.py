@@ -120,9 +120,8 @@ class ReceiverReader:
             yield Obstacle(Reason.VERSION_NOT_TRUSTED, detail)
         if receiver.feed is None and (obstacle := await self._find_doomed_run(receiver, guard, policy)):
             yield obstacle
-        if sends_calls(self.latest.definition.phases[receiver.phase]) and (
-            obstacle := await probe_forwarder(window, self.latest, receiver)
-        ):
+        is_forwarder = sends_calls(self.latest.definition.phases[receiver.phase])
+        if is_forwarder and (obstacle := await probe_forwarder(window, self.latest, receiver)):
             yield obstacle
         # A pulled feed is stale whenever nobody has needed it.
         probes = [] if receiver.is_pulled else [await probe_read(window, receiver)]
@@ -135,7 +134,6 @@ class ReceiverReader:
             yield obstacle
         uses_deposit = not receiver.is_pulled and (receiver.feed is not None or not self._is_source)
         # A rare need would show too late that the deposit cannot pay for an action.
-        is_forwarder = sends_calls(self.latest.definition.phases[receiver.phase])
         least_gas = await self._expected_action_gas(receiver) if is_forwarder else 0
         target = receiver.address if receiver.feed else self.deliveries
         if uses_deposit and (refusal := await self._gas_refusal(target, least_gas)):
