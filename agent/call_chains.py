@@ -8,7 +8,7 @@ from agent.other_chains import OtherChain, OtherChains
 from agent.read_point import ReadPoint
 from hourglass.chain.port import Block
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError
+from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError
 from hourglass.workflow.identifiers import ChainTime
 
 

@@ -28,9 +28,10 @@ from hourglass.chain.handler_reads import to_seen_event
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi_signatures import describe_revert
-from hourglass.workflow.block_header import BlockHeader
-from hourglass.workflow.chain_reads import (
+from hourglass.workflow.encoding.abi_signatures import describe_revert
+from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter
+from hourglass.workflow.handler.block_header import BlockHeader
+from hourglass.workflow.handler.chain_reads import (
     MIN_BATCH_CALLS,
     CallResult,
     ChainReadError,
@@ -39,7 +40,6 @@ from hourglass.workflow.chain_reads import (
     Transaction,
 )
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, TxHash
-from hourglass.workflow.log_filters import Emitters, TopicFilter
 
 MAX_CONCURRENT_READS = 8
 """Maximum concurrent reads per handler call. Further reads are queued, because RPC endpoints apply rate limits."""

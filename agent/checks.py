@@ -28,9 +28,15 @@ from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
 from hourglass.secrets.host_paths import hide_paths
 from hourglass.secrets.redaction import ConfinedText, redact_for_publication
-from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_at, round_leader
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.aggregator_order import ROUND_LOOK_AHEAD, round_at, round_leader
+from hourglass.workflow.execution.speculation import (
+    FIRST_SPECULATIVE_ROUND,
+    SPECULATIVE_HANDLER_ROUNDS,
+    can_run_speculatively,
+    format_round,
+)
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,
@@ -42,18 +48,12 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.observation_limits import observation_limit
-from hourglass.workflow.phase_tolerance import compares_own_observation, find_deviation
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickSchedule, tick_schedule_of
-from hourglass.workflow.speculation import (
-    FIRST_SPECULATIVE_ROUND,
-    SPECULATIVE_HANDLER_ROUNDS,
-    can_run_speculatively,
-    format_round,
-)
 from hourglass.workflow.starting_event import EventPosition
-from hourglass.workflow.tick_clock import TOLERANCE_S
+from hourglass.workflow.streams.observation_limits import observation_limit
+from hourglass.workflow.streams.phase_tolerance import compares_own_observation, find_deviation
+from hourglass.workflow.streams.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.streams.tick_clock import TOLERANCE_S
 from messages.fields import MAX_FRAMES_CHARACTERS
 from messages.types import (
     PhaseRequest,

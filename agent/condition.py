@@ -27,14 +27,10 @@ from hourglass.chain.handler_reads import to_seen_event
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
-from hourglass.workflow.alarms import decode_found
-from hourglass.workflow.chain_reads import SeenEvent
-from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, Digest
-from hourglass.workflow.trigger_conditions import Condition, DynamicCondition, alarm_phases_in
-from hourglass.workflow.trigger_description import describe_condition
-from hourglass.workflow.trigger_encoding import decode, encode_log
-from hourglass.workflow.trigger_rules import (
+from hourglass.workflow.conditions.trigger_conditions import Condition, DynamicCondition, alarm_phases_in
+from hourglass.workflow.conditions.trigger_description import describe_condition
+from hourglass.workflow.conditions.trigger_encoding import decode, encode_log
+from hourglass.workflow.conditions.trigger_rules import (
     ConditionFacts,
     TriggerDataError,
     approvers,
@@ -44,6 +40,10 @@ from hourglass.workflow.trigger_rules import (
     compares_watched_value,
     condition_holds,
 )
+from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES
+from hourglass.workflow.handler.chain_reads import SeenEvent
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, Digest
+from hourglass.workflow.streams.alarms import decode_found
 from messages.types import PhaseRequest
 
 MAX_VIEW_AGE_S = 180

@@ -14,10 +14,15 @@ from hourglass.chain.port import Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.conditions.trigger_conditions import (
+    ChainEvent,
+    Condition,
+    FilteredEvent,
+    ResultDelivered,
+)
+from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, chain_events
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, PhaseIndex
-from hourglass.workflow.trigger_conditions import ChainEvent, Condition, FilteredEvent, ResultDelivered
-from hourglass.workflow.trigger_rules import awaited_deliveries, chain_events
 
 MAX_SEARCHES = 1_024
 """Maximum number of searches whose progress is cached. An evicted search rescans from its first block."""

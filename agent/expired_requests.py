@@ -1,6 +1,6 @@
 """Decides which backlogged messages an agent can skip without reading the chain."""
 
-from hourglass.workflow.series import MAX_TICKS
+from hourglass.workflow.streams.series import MAX_TICKS
 from messages.types import TickCertificate
 from messages.wire import Message
 

@@ -2,8 +2,8 @@
 
 from agent.checks import ChainSnapshot
 from hourglass.certificate.keyed_reduction import could_gain_key, decode_reports
-from hourglass.workflow.aggregator_order import fallback_hold_s, key_wait_s
-from hourglass.workflow.phase_tolerance import key_tolerance_of
+from hourglass.workflow.execution.aggregator_order import fallback_hold_s, key_wait_s
+from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
 from messages.types import Proposal
 
 

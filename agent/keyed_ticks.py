@@ -19,10 +19,10 @@ from hourglass.reasons import Reason
 from hourglass.secrets.host_paths import hide_paths
 from hourglass.secrets.redaction import redact_for_publication
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.keyed.observations import decode_vector
-from hourglass.workflow.phase_tolerance import key_tolerance_of
-from hourglass.workflow.reducers import Weighed
-from hourglass.workflow.streams import RETAINED_TICKS
+from hourglass.workflow.reducers.basic import Weighed
+from hourglass.workflow.streams.keyed.observations import decode_vector
+from hourglass.workflow.streams.latest import RETAINED_TICKS
+from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
 from messages.fields import MAX_DETAIL_CHARACTERS
 from messages.types import Attestation, Observation, Proposal
 

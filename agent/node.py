@@ -52,7 +52,7 @@ from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.monitoring.tracing_setup import open_tracer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
-from hourglass.workflow.series import MAX_TICKS
+from hourglass.workflow.streams.series import MAX_TICKS
 from messages.node_permissions import agent_access
 from messages.subjects import PHASES, STREAMS, agent_consumer_name, check_subject, requests_filter
 from messages.types import PhaseRequest, ReportRequest, TickCertificate

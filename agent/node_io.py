@@ -53,7 +53,7 @@ from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.secrets.redaction import ConfinedText
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.series import depth_of
+from hourglass.workflow.streams.series import depth_of
 from messages.subjects import subject_of
 from messages.types import (
     SET_KEY_REVISION,

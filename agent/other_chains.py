@@ -14,7 +14,7 @@ from hourglass.chain.endpoints.shared_reads import CachedRead, CoalescedReads
 from hourglass.chain.port import Block, ChainState
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import ChainReadError
+from hourglass.workflow.handler.chain_reads import ChainReadError
 from hourglass.workflow.identifiers import ChainTime
 
 HEAD_CACHE_S = 0.25

@@ -18,8 +18,8 @@ from hourglass.certificate.slots import Slot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, InputsHash, OperatorSetId
-from hourglass.workflow.series import TickSchedule
-from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
+from hourglass.workflow.streams.series import TickSchedule
+from hourglass.workflow.streams.tick_clock import LEAD_S, TOLERANCE_S
 from messages.types import Proposal, SeriesProposal, proposal_signing_digest
 
 CONFLICTS_TO_NAME = 3

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from hourglass.chain.port import ChainLog
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import ChainReadError, SeenEvent, Transaction
+from hourglass.workflow.handler.chain_reads import ChainReadError, SeenEvent, Transaction
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 MAX_CALLS = 5_000

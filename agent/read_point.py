@@ -16,10 +16,7 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block, Chain, ChainLog, ChainState, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import TriggerMode
-from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime
-from hourglass.workflow.phases import PLANS
-from hourglass.workflow.trigger_conditions import (
+from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     AnyOf,
     BlockThreshold,
@@ -28,6 +25,9 @@ from hourglass.workflow.trigger_conditions import (
     ResultDelivered,
     TimeThreshold,
 )
+from hourglass.workflow.definition import TriggerMode
+from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime
+from hourglass.workflow.phases import PLANS
 
 MAX_INTERPOLATION_STEPS = 8
 """Number of interpolation steps when searching for a block by timestamp, before falling back to bisection."""

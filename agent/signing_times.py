@@ -10,14 +10,7 @@ from contextlib import suppress
 from agent.checks import ChainSnapshot, Rejection, reject_unless
 from hourglass.certificate.slots import Slot
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_timeout_s
-from hourglass.workflow.alarms import Found, decode_found, encode_found
-from hourglass.workflow.definition import PhaseDefinition, TriggerMode
-from hourglass.workflow.identifiers import ChainTime
-from hourglass.workflow.phases import PLANS
-from hourglass.workflow.speculation import can_run_speculatively
-from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
-from hourglass.workflow.trigger_conditions import (
+from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
     AnyOf,
@@ -34,8 +27,15 @@ from hourglass.workflow.trigger_conditions import (
     alarm_phases_in,
     leaves_of,
 )
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import chain_events
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import chain_events
+from hourglass.workflow.definition import PhaseDefinition, TriggerMode
+from hourglass.workflow.execution.aggregator_order import ROUND_LOOK_AHEAD, round_timeout_s
+from hourglass.workflow.execution.speculation import can_run_speculatively
+from hourglass.workflow.identifiers import ChainTime
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.streams.alarms import Found, decode_found, encode_found
+from hourglass.workflow.streams.tick_clock import LEAD_S, TOLERANCE_S
 from messages.types import PhaseRequest
 
 DatedPart = TimeThreshold | BlockThreshold | ResultDelivered

@@ -26,12 +26,12 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import release_of
-from hourglass.workflow.series import alarm_plan_of
-from hourglass.workflow.tick_clock import LEAD_S, TickClock
+from hourglass.workflow.streams.series import alarm_plan_of
+from hourglass.workflow.streams.tick_clock import LEAD_S, TickClock
 
 MAX_EXECUTIONS = 1_024
 """Maximum number of cached execution start times."""

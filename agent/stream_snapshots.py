@@ -9,7 +9,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.port import Block
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.tick_clock import LEAD_S
+from hourglass.workflow.streams.tick_clock import LEAD_S
 from messages.retention import TickRetention
 from messages.types import Attestation, Observation, Refusal
 

@@ -11,11 +11,16 @@ from dataclasses import dataclass, field
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.alarms import is_alarm
 from hourglass.workflow.identifiers import ChainTime, StakeWeight, Tick
-from hourglass.workflow.reducers import Weighed, stake_weighted_median
-from hourglass.workflow.series import TickSchedule, TickValue
-from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, RETAINED_TICKS, StreamFormat, StreamValue
+from hourglass.workflow.reducers.basic import Weighed, stake_weighted_median
+from hourglass.workflow.streams.alarms import is_alarm
+from hourglass.workflow.streams.latest import (
+    MAX_STREAM_VALUE_BYTES,
+    RETAINED_TICKS,
+    StreamFormat,
+    StreamValue,
+)
+from hourglass.workflow.streams.series import TickSchedule, TickValue
 
 WeightedObservation = tuple[bytes, StakeWeight]
 """An operator's encoded observation, and its stake."""

@@ -14,7 +14,7 @@ from hourglass.chain.tick_blocks import TickBlock, TickBlockFinder
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.series import depth_of
+from hourglass.workflow.streams.series import depth_of
 
 POLL_S = 0.5
 """Seconds between reads of the head while any tick waits. All ticks share these reads."""

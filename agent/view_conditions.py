@@ -13,8 +13,7 @@ from hourglass.chain.block_time import require_block
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
-from hourglass.workflow.trigger_conditions import (
+from hourglass.workflow.conditions.trigger_conditions import (
     UINT256_MAX,
     AllOf,
     AnyOf,
@@ -24,7 +23,8 @@ from hourglass.workflow.trigger_conditions import (
     Not,
     leaves_of,
 )
-from hourglass.workflow.trigger_rules import evaluate_from_results
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
+from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 NEVER = BlockThreshold(UINT256_MAX)
 

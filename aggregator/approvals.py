@@ -17,8 +17,8 @@ from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.records.approvals import multisig_conditions
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.execution import OPEN
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.state import OPEN
 from hourglass.workflow.identifiers import Address, Attempt, Digest, ExecutionId, PhaseIndex
 
 DEFINITION_TIMEOUT_S = 2.0

@@ -14,8 +14,8 @@ from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.slots import Slot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
+from hourglass.workflow.execution.speculation import format_round
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.speculation import format_round
 
 MAX_EVIDENCE_ENTRIES = 256
 """Maximum evidence entries in memory, one per operator and offense. The oldest are evicted."""

@@ -17,8 +17,8 @@ import structlog
 from aggregator.leader_rotation import retry_forever
 from hourglass.chain.past_events import FIRST_BLOCKS, AllEvents, BackfillBatch, watch_with_backfill
 from hourglass.chain.watcher import HeadAdvanced, Reorged
-from hourglass.workflow.execution import IllegalTransitionError
-from hourglass.workflow.history import RewindError
+from hourglass.workflow.execution.history import RewindError
+from hourglass.workflow.execution.state import IllegalTransitionError
 from hourglass.workflow.identifiers import BlockNumber
 
 MIN_RESYNC_INTERVAL_S = 600.0

@@ -27,7 +27,7 @@ from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 TERMS_TTL_S = 60.0

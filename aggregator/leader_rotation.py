@@ -23,7 +23,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import preceding_aggregators
+from hourglass.workflow.execution.aggregator_order import preceding_aggregators
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from messages.subjects import VERB_OF
 from messages.types import Attestation

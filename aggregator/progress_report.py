@@ -25,7 +25,7 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import MAX_REVERT_BYTES, PhaseProblem, PhaseProgress, Progress
 from hourglass.records.stream_health import describe_problems
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.series import TickSchedule
+from hourglass.workflow.streams.series import TickSchedule
 
 
 def build_progress(

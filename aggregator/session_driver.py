@@ -76,8 +76,8 @@ from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 from hourglass.records.stream_health import StreamHealth
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ChainTime
-from hourglass.workflow.series import alarm_plan_of
-from hourglass.workflow.tick_clock import TickClock
+from hourglass.workflow.streams.series import alarm_plan_of
+from hourglass.workflow.streams.tick_clock import TickClock
 from messages.retention import TickRetention
 from messages.subjects import subject_of
 from messages.types import Proposal, SeriesProposal, proposal_signing_digest

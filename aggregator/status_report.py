@@ -48,11 +48,11 @@ from hourglass.monitoring.readiness import Readiness
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import Progress
 from hourglass.records.stream_health import STOPPED_REASONS
-from hourglass.workflow.alarms import UNTIL_FEATURE
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
-from hourglass.workflow.series import CALLS_FEATURE
-from hourglass.workflow.tick_depth import DEPTH_FEATURE
-from hourglass.workflow.update_rule_markers import RULES_FEATURE
+from hourglass.workflow.streams.alarms import UNTIL_FEATURE
+from hourglass.workflow.streams.series import CALLS_FEATURE
+from hourglass.workflow.streams.tick_depth import DEPTH_FEATURE
+from hourglass.workflow.streams.update_rule_markers import RULES_FEATURE
 
 
 class NodeParts(Protocol):

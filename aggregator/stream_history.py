@@ -17,7 +17,7 @@ from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
-from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.streams.keyed.tree import KeyedTree
 
 RETENTION_S = 600
 """The default time for which a value stays available, counted back from the stream's latest value."""

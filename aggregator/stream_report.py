@@ -33,8 +33,8 @@ from hourglass.records.stream_health import (
     is_disarmed,
     is_persistently_idle,
 )
-from hourglass.workflow.history import History
-from hourglass.workflow.series import alarm_plan_of
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.streams.series import alarm_plan_of
 
 MAX_WARNINGS = 20
 STATE_ORDER = ("stalled", "running", "not_started", "starting")

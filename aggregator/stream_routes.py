@@ -23,7 +23,7 @@ from hourglass.common.keccak import keccak
 from hourglass.monitoring.status_server import RequestHandler
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
-from hourglass.workflow.keyed.keys import parse_chosen_keys
+from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 
 MAX_WATCHERS = 256
 """Maximum number of subscribers on the status API's port."""

@@ -21,12 +21,12 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex, Tick, WorkflowId
-from hourglass.workflow.keyed.keys import parse_chosen_keys
-from hourglass.workflow.keyed.tree import KeyedTree, values_to_json
-from hourglass.workflow.series import decode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.feed_updates import UpdateRule
+from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
+from hourglass.workflow.streams.keyed.tree import KeyedTree, values_to_json
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import decode_continuous_metadata
 from messages.types import Attestation
 
 MAX_STREAMS = 4_096

@@ -4,46 +4,8 @@ from typing import TYPE_CHECKING
 
 from hourglass.project.contract_addresses import contract_address
 from hourglass.project.contract_objects import contract
-from hourglass.workflow.actions import Action
-from hourglass.workflow.alarms import Found
-from hourglass.workflow.approval_encoding import contract_approval
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.block_header import BlockHeader
-from hourglass.workflow.calls import Call, Contract
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError, SeenEvent, Transaction
-from hourglass.workflow.context import Context, EarlyStop, NoResultError, TaskContext
-from hourglass.workflow.definition import Consumer
-from hourglass.workflow.feed_updates import moved_by
-from hourglass.workflow.field_reducers import by_element, by_field, by_majority, common_items
-from hourglass.workflow.http import HttpRefusedError
-from hourglass.workflow.keyed.keys import key_id
-from hourglass.workflow.merkle import merkle_proof, merkle_root, merkle_root_of
-from hourglass.workflow.reducers import (
-    Reducer,
-    Weighed,
-    concatenation,
-    identical,
-    intersection,
-    majority,
-    maximum,
-    mean,
-    median,
-    minimum,
-    mode,
-    reducer,
-    stake_weighted_mean,
-    stake_weighted_median,
-    total,
-    trimmed_mean,
-    union,
-    with_stake,
-)
-from hourglass.workflow.series import Series
-from hourglass.workflow.streams import Latest
-from hourglass.workflow.struct_layout import Bytes32, Uint8, Uint16, Uint32, Uint64, Uint128, Uint256
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.triggers import (
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.triggers import (
     all_of,
     always,
     any_of,
@@ -68,14 +30,64 @@ from hourglass.workflow.triggers import (
     value_above,
     value_below,
 )
-from hourglass.workflow.value_codecs import decode_struct, encode_struct
-from hourglass.workflow.votes import VoteTally, tally_votes, vote_counts, weighted_vote, weighted_vote_with
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.approval_encoding import contract_approval
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.encoding.calls import Call, Contract
+from hourglass.workflow.encoding.struct_layout import Bytes32, Uint8, Uint16, Uint32, Uint64, Uint128, Uint256
+from hourglass.workflow.encoding.value_codecs import decode_struct, encode_struct
+from hourglass.workflow.handler.block_header import BlockHeader
+from hourglass.workflow.handler.chain_reads import (
+    ChainReader,
+    ChainReadError,
+    ContractError,
+    SeenEvent,
+    Transaction,
+)
+from hourglass.workflow.handler.context import Context, EarlyStop, NoResultError, TaskContext
+from hourglass.workflow.handler.http import HttpRefusedError
+from hourglass.workflow.reducers.basic import (
+    Reducer,
+    Weighed,
+    concatenation,
+    identical,
+    intersection,
+    majority,
+    maximum,
+    mean,
+    median,
+    minimum,
+    mode,
+    reducer,
+    stake_weighted_mean,
+    stake_weighted_median,
+    total,
+    trimmed_mean,
+    union,
+    with_stake,
+)
+from hourglass.workflow.reducers.fields import by_element, by_field, by_majority, common_items
+from hourglass.workflow.reducers.merkle import merkle_proof, merkle_root, merkle_root_of
+from hourglass.workflow.reducers.votes import (
+    VoteTally,
+    tally_votes,
+    vote_counts,
+    weighted_vote,
+    weighted_vote_with,
+)
+from hourglass.workflow.streams.actions import Action
+from hourglass.workflow.streams.alarms import Found
+from hourglass.workflow.streams.feed_updates import moved_by
+from hourglass.workflow.streams.keyed.keys import key_id
+from hourglass.workflow.streams.latest import Latest
+from hourglass.workflow.streams.series import Series
 
 if TYPE_CHECKING:
     # Type checkers see one address type, as `isinstance` does.
     from hourglass.workflow.identifiers import Address
 else:
-    from hourglass.workflow.addresses import AuthorAddress as Address
+    from hourglass.workflow.encoding.addresses import AuthorAddress as Address
 
 __all__ = [
     "Action",

@@ -29,9 +29,9 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.keyed.observations import MAX_KEYED_OBSERVATION_BYTES, MAX_TREE_BYTES
-from hourglass.workflow.series import MAX_STREAM_TICKS
-from hourglass.workflow.streams import MAX_SIGNED_TICK_BYTES
+from hourglass.workflow.streams.keyed.observations import MAX_KEYED_OBSERVATION_BYTES, MAX_TREE_BYTES
+from hourglass.workflow.streams.latest import MAX_SIGNED_TICK_BYTES
+from hourglass.workflow.streams.series import MAX_STREAM_TICKS
 
 MAX_OPERATORS = 1_024
 """The maximum number of operators in an operator set that certificates support."""

@@ -30,9 +30,9 @@ from hourglass.operations.schedules.creating import (
     WorkflowStartRules,
     parse_sponsored_limits,
 )
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 MAX_LOSS_GAS = 1_200
 """The gas deposit pays slightly less than a call costs."""

@@ -13,7 +13,7 @@ import yaml
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
 from messages.subjects import PHASES
 from messages.types import TickCertificate
 from messages.wire import decode

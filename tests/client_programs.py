@@ -6,7 +6,7 @@ from hourglass import Context, Workflow, median
 from hourglass.chain.client import EvmChain
 from hourglass.client import Client, Execution
 from hourglass.testing.chain_under_test import SET, TIMEOUT_S, ChainUnderTest
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.encoding.value_codecs import INT
 
 oracle = Workflow("oracle")
 

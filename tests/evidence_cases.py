@@ -11,6 +11,7 @@ from hourglass.certificate.digests import message_hash
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.evidence import Equivocation, Statement, build_statement, member_signing_key
 from hourglass.certificate.slots import Slot, task_slot
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -22,7 +23,6 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     Tick,
 )
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 TASK_SLOT = task_slot(samples.CHAIN_ID, samples.MACHINE, b"\x7a" * 32).in_round(Round(0))
 ECDSA_TABLE = ecdsa_table_of(5, [(StakeWeight(1),)], b"\xd0" * 32)

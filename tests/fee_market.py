@@ -38,8 +38,8 @@ from hourglass.testing.chain_under_test import (
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, Attempt, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 ETHER, INTERVAL_S, TICKS = 10**18, 60, 3
 RATE = StreamRate(10**14, 0, period_s=1)

@@ -8,7 +8,7 @@ from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.testing.chain_under_test import MEMBERS
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 
 def prove_tick(

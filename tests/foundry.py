@@ -13,7 +13,7 @@ from eth_abi.abi import decode, encode
 from eth_hash.auto import keccak
 from waiting import TIMEOUT_S, eventually_blocking
 
-from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
 CONTRACTS = Path(__file__).parents[1] / "contracts"
 COMPILER = {"FOUNDRY_SOLC": str(CONTRACTS / "solc"), "FOUNDRY_OFFLINE": "true"}

@@ -17,8 +17,8 @@ from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.development_chain import PUBLISH_S
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 LAST_WORDS = 3_000

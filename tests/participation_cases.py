@@ -17,7 +17,7 @@ from hourglass.certificate.slots import Slot
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.participation_record import strip_message
 from hourglass.records.standings import ClassifiedAttempt, classify_attempt
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Round
 from hourglass.workflow.phases import PhaseType
 from messages.types import Attestation

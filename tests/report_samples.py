@@ -8,7 +8,7 @@ from agent.checks import Identity
 from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.certificate.slots import ObservationSlot, report_slot
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
-from hourglass.workflow.abi import decode, encode
+from hourglass.workflow.encoding.abi import decode, encode
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from messages.types import ReportRequest
 

@@ -26,8 +26,8 @@ from hourglass.chain.port import PhaseView
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.attempt_events import PhaseInputs
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -44,10 +44,10 @@ from hourglass.workflow.identifiers import (
     Tick,
     WorkflowId,
 )
-from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import TickValue, encode_continuous_metadata
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.observations import KEYED
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
+from hourglass.workflow.streams.series import TickValue, encode_continuous_metadata
 from messages.types import (
     Attestation,
     Observation,

@@ -7,7 +7,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice
+from hourglass.workflow.streams.feed_updates import NO_PRICE, TimedPrice
 
 POLICY = b"\x70" * 20
 

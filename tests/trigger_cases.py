@@ -6,10 +6,8 @@ from random import Random
 from eth_hash.auto import keccak
 
 from hourglass.certificate.ecdsa import HALF_ORDER, address_of, sign_digest
-from hourglass.workflow import abi
-from hourglass.workflow.approval_encoding import contract_approval
-from hourglass.workflow.identifiers import Address, ChainId, Digest, PhaseIndex
-from hourglass.workflow.trigger_conditions import (
+from hourglass.workflow.conditions.approval_encoding import contract_approval
+from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
     AnyOf,
@@ -29,8 +27,10 @@ from hourglass.workflow.trigger_conditions import (
     TriggerConditionType,
     TriggerError,
 )
-from hourglass.workflow.trigger_encoding import encode, encode_log
-from hourglass.workflow.trigger_rules import ConditionFacts
+from hourglass.workflow.conditions.trigger_encoding import encode, encode_log
+from hourglass.workflow.conditions.trigger_rules import ConditionFacts
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.identifiers import Address, ChainId, Digest, PhaseIndex
 
 WORD = 32
 LEAST, MOST = -(2**255), 2**255 - 1

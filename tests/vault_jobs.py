@@ -47,11 +47,11 @@ from hourglass.testing.chain_under_test import (
     build_phase_definition,
 )
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import Latest, StreamValue, encode_stream_result
+from hourglass.workflow.streams.latest import Latest, StreamValue, encode_stream_result
+from hourglass.workflow.streams.series import encode_continuous_metadata
 from messages.types import Attestation, Refusal
 
 ETHER, INTERVAL_S, WEEK_S = 10**18, 600, 7 * DAY_S

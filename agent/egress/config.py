@@ -15,9 +15,9 @@ from hourglass.secrets.files import decode_secret_text, read_key_file
 from hourglass.settings.quantities import Ratio
 from hourglass.settings.secret_binding import SecretBinding, exact_hosts
 from hourglass.settings.types import FilePath, StrictModel
-from hourglass.workflow.declarations import MAX_PORT, is_host, is_secret_name
-from hourglass.workflow.http import MAX_REQUEST_BYTES
-from hourglass.workflow.permissions import overlap
+from hourglass.workflow.handler.declarations import MAX_PORT, is_host, is_secret_name
+from hourglass.workflow.handler.http import MAX_REQUEST_BYTES
+from hourglass.workflow.handler.permissions import overlap
 
 MIB = 1024 * 1024
 MOCK_ADDRESS = "127.0.0.1"

@@ -7,7 +7,7 @@ from agent.egress.requests import Response
 from agent.egress.secrets import BoundSecret
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.secrets.known import KnownSecrets
-from hourglass.workflow.permissions import Permissions, overlap
+from hourglass.workflow.handler.permissions import Permissions, overlap
 
 
 class GatewayPort(Protocol):

@@ -26,7 +26,7 @@ from hourglass.runtime.address_guard import AddressGuard, Resolve
 from hourglass.runtime.bounded_connector import bounded_tls_context
 from hourglass.runtime.cpu_budget import Steps
 from hourglass.secrets.known import KNOWN, KnownSecrets
-from hourglass.workflow.permissions import Permissions, covers
+from hourglass.workflow.handler.permissions import Permissions, covers
 
 RANGE_HEADERS = frozenset({"range", "if-range", "request-range", "x-range", "x-ms-range"})
 STEPS_PER_TURN = 32

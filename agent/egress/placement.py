@@ -18,7 +18,7 @@ from agent.egress.secret_history import WireForm, decoded_credentials
 from agent.egress.secrets import BoundSecret
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.workflow.permissions import PLACEHOLDER
+from hourglass.workflow.handler.permissions import PLACEHOLDER
 
 SCHEME = re.compile(r"(?:(?:bearer|token|basic|key|apikey|api-key|bot) )?", re.IGNORECASE)
 Lookup = Callable[[str], BoundSecret]

@@ -17,7 +17,7 @@ from agent.egress.requests import METHODS, Response
 from hourglass.reasons import Reason
 from hourglass.releases.limits import MAX_HOSTS
 from hourglass.runtime.address_guard import MAX_URL_LENGTH, URL_ERRORS, host_of
-from hourglass.workflow.permissions import Permissions, covers
+from hourglass.workflow.handler.permissions import Permissions, covers
 
 WINDOW_S = 60.0
 MAX_REQUEST_LINES = 20

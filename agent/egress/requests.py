@@ -11,7 +11,7 @@ from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard, host_of
 from hourglass.secrets.files import HEADER_NAME
-from hourglass.workflow.http import MAX_HEAD_BYTES, MAX_HEADERS
+from hourglass.workflow.handler.http import MAX_HEAD_BYTES, MAX_HEADERS
 
 Headers = tuple[tuple[str, str], ...]
 

@@ -20,7 +20,7 @@ from hourglass.runtime.cpu_budget import Steps
 from hourglass.secrets.files import decode_secret_text, read_key_file
 from hourglass.secrets.known import KNOWN, MIN_DISTINCT, MIN_LENGTH_IN_RESULTS, KnownSecrets, Secret
 from hourglass.settings.secret_binding import SecretBinding
-from hourglass.workflow.permissions import covers, placeholder_for
+from hourglass.workflow.handler.permissions import covers, placeholder_for
 
 MAX_LENGTH = 4_096
 MAX_SYMBOLS = 256

@@ -23,7 +23,7 @@ from hourglass.releases.index_requests import IndexResponse
 from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.secrets.files import build_client_tls_context, read_secret_variable
 from hourglass.secrets.known import KNOWN, KnownSecrets
-from hourglass.workflow.permissions import Permissions
+from hourglass.workflow.handler.permissions import Permissions
 
 TIMEOUT_GRACE_S = 1.0
 """Extra time for a host to report a timeout itself. Its report names the server."""

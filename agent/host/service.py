@@ -22,7 +22,7 @@ from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.releases.index_requests import IndexResponse, index_failure, request_index
 from hourglass.runtime.address_guard import AddressGuard
-from hourglass.workflow.permissions import Permissions
+from hourglass.workflow.handler.permissions import Permissions
 
 OOM_SCORE = "900"
 """Makes the kernel end a host after the sandboxed workers, which have 1,000, but before the agent."""

@@ -38,6 +38,7 @@ from agent.journal.port import (
 from hourglass.errors import DecodeError, SignerError
 from hourglass.reasons import Reason
 from hourglass.settings.types import ChecksummedAddress, StrictModel
+from hourglass.workflow.execution.speculation import format_round
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -48,7 +49,6 @@ from hourglass.workflow.identifiers import (
     OperatorSetId,
     PhaseIndex,
 )
-from hourglass.workflow.speculation import format_round
 from messages.types import Attestation, Observation
 from messages.wire import decode, encode
 

@@ -31,7 +31,7 @@ from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.phase_payload import PhasePayload, format_task_id, is_phase_payload, task_id_of_phase
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickValue, depth_in
+from hourglass.workflow.streams.series import TickValue, depth_in
 
 SERVICE = "eigenlayer.hourglass.v1.performer.PerformerService"
 EXECUTE_TASK = f"/{SERVICE}/ExecuteTask"

@@ -22,9 +22,9 @@ from agent.sandbox.quota import Quota
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import SeenEvent
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.trigger_conditions import Condition
 
 
 @asynccontextmanager

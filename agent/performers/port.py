@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from hourglass.certificate.slots import ContractKind
-from hourglass.workflow.chain_reads import ChainReader, OpenChain, SeenEvent, open_no_chain
+from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.handler.chain_reads import ChainReader, OpenChain, SeenEvent, open_no_chain
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -18,7 +19,6 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.starting_event import EventPosition
-from hourglass.workflow.trigger_conditions import Condition
 
 
 @dataclass(slots=True)  # not frozen, which would make each call's instance several times slower to build

@@ -51,7 +51,9 @@ from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.host_paths import make_relative
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import ConfinedText, redact, shorten_untrusted, truncate
-from hourglass.workflow.chain_reads import (
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_encoding import decode_filtered_condition
+from hourglass.workflow.handler.chain_reads import (
     ChainReadError,
     ChainSource,
     OpenChain,
@@ -61,9 +63,7 @@ from hourglass.workflow.chain_reads import (
 )
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickValue
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import decode_filtered_condition
+from hourglass.workflow.streams.series import TickValue
 
 START_TIMEOUT_S = 30.0
 CANCEL_TIMEOUT_S = 10.0

@@ -9,9 +9,9 @@ from pydantic import ConfigDict, Field, ValidationError
 
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.settings.types import StrictModel
-from hourglass.workflow.authored_phase import MAX_CHECK_INTERVAL_S
+from hourglass.workflow.authoring.authored_phase import MAX_CHECK_INTERVAL_S
 from hourglass.workflow.definition import MAX_PHASES
-from hourglass.workflow.tick_depth import MAX_DEPTH as MAX_TICK_DEPTH
+from hourglass.workflow.streams.tick_depth import MAX_DEPTH as MAX_TICK_DEPTH
 
 MAX_MESSAGE_BYTES = 4 * 2**20
 MAX_LIST_ITEMS = 1_024

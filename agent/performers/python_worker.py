@@ -46,11 +46,14 @@ from hourglass.project.tracebacks import first_leaf, format_frames, format_trace
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Fault, Reason
 from hourglass.runtime.remote_reads import RemoteChainSource
-from hourglass.workflow.action_streams import complete_value
-from hourglass.workflow.actions import ACTION
-from hourglass.workflow.authored_phase import ConditionCache, Phase, call_when_function
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.chain_reads import (
+from hourglass.workflow.authoring.action_streams import complete_value
+from hourglass.workflow.authoring.authored_phase import ConditionCache, Phase, call_when_function
+from hourglass.workflow.authoring.compiling import validate_dynamic_condition
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condition, filtered_event_at
+from hourglass.workflow.encoding.value_codecs import BYTES, INT, type_name
+from hourglass.workflow.handler.chain_reads import (
     ChainReader,
     ChainReadError,
     ChainSource,
@@ -58,21 +61,18 @@ from hourglass.workflow.chain_reads import (
     open_no_chain,
     unpack_event,
 )
-from hourglass.workflow.compiling import validate_dynamic_condition
-from hourglass.workflow.context import Context, EarlyStop, SpeculativeContext, TaskContext
-from hourglass.workflow.decimals import scale_items, scale_result
-from hourglass.workflow.field_reducers import reduce_remaining, require_lengths
-from hourglass.workflow.http import HttpRefusedError
-from hourglass.workflow.http_access import HttpSession
+from hourglass.workflow.handler.context import Context, EarlyStop, SpeculativeContext, TaskContext
+from hourglass.workflow.handler.http import HttpRefusedError
+from hourglass.workflow.handler.http_access import HttpSession
 from hourglass.workflow.identifiers import Address, StakeWeight
-from hourglass.workflow.keyed.observations import KEYED, drop_invalid_items
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.reducers.fields import reduce_remaining, require_lengths
 from hourglass.workflow.release import with_release
-from hourglass.workflow.series import TickValue, decode_observations, depth_of
 from hourglass.workflow.starting_event import EventPosition
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import encode_filtered_condition, filtered_event_at
-from hourglass.workflow.value_codecs import BYTES, INT, type_name
+from hourglass.workflow.streams.actions import ACTION
+from hourglass.workflow.streams.decimals import scale_items, scale_result
+from hourglass.workflow.streams.keyed.observations import KEYED, drop_invalid_items
+from hourglass.workflow.streams.series import TickValue, decode_observations, depth_of
 
 READ_BYTES = 65_536
 """Bytes read at a time, equal to the default capacity of a pipe."""
@@ -507,7 +507,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
         workflows = [load_for_handlers(spec) for spec in specs]
         if any(workflow.hosts for workflow in workflows):
             # Import httpx now rather than during the first call, which may be a one-second tick.
-            import_module("hourglass.workflow.http_client")
+            import_module("hourglass.workflow.handler.http_client")
         send({"loaded": [describe_workflow(workflow, release) for workflow in workflows], "sources": sources})
     except Exception as error:
         reason = error.reason if isinstance(error, HourglassError) else Reason.CODE_DOES_NOT_LOAD

@@ -11,15 +11,14 @@ from typing import Any
 from agent.performers.port import PerformerCall, Reduction
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow import abi
-from hourglass.workflow.chain_reads import SeenEvent
-from hourglass.workflow.decimals import without_decimals
+from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.field_reducers import reduce_remaining
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.value_codecs import BYTES, INT, TEXT, ValueType
+from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight
-from hourglass.workflow.observation_limits import LARGE_PREFIX
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.reducers import (
+from hourglass.workflow.reducers.basic import (
     Reducer,
     identical,
     majority,
@@ -30,11 +29,12 @@ from hourglass.workflow.reducers import (
     total,
     trimmed_mean,
 )
-from hourglass.workflow.series import decode_continuous_metadata, decode_observations
-from hourglass.workflow.tolerance import split_tolerance
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.value_codecs import BYTES, INT, TEXT, ValueType
-from hourglass.workflow.votes import weighted_vote
+from hourglass.workflow.reducers.fields import reduce_remaining
+from hourglass.workflow.reducers.tolerance import split_tolerance
+from hourglass.workflow.reducers.votes import weighted_vote
+from hourglass.workflow.streams.decimals import without_decimals
+from hourglass.workflow.streams.observation_limits import LARGE_PREFIX
+from hourglass.workflow.streams.series import decode_continuous_metadata, decode_observations
 
 _INTEGER_REDUCERS: tuple[Reducer[Any], ...] = (
     stake_weighted_median,

@@ -11,9 +11,9 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import ConfinedText, redact
-from hourglass.workflow.chain_reads import SeenEvent
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.trigger_conditions import Condition
 
 T = TypeVar("T")
 

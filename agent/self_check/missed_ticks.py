@@ -18,7 +18,7 @@ from hourglass.errors import HourglassError
 from hourglass.monitoring.metrics import bounded_label
 from hourglass.reasons import UNINFORMATIVE_REASONS, Fault, Reason, reason_by_code
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.series import TickSchedule
+from hourglass.workflow.streams.series import TickSchedule
 from messages.types import Attestation, Observation, Refusal
 
 MAX_STREAMS = 4_096

@@ -10,7 +10,7 @@ from hourglass.certificate.slots import ContractKind, is_single_result_round
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
-from hourglass.workflow.tick_clock import LEAD_S
+from hourglass.workflow.streams.tick_clock import LEAD_S
 
 
 def scope_of(request: Deferral | UnsignedAttestation, is_speculation: bool) -> DeferralScope:

@@ -44,8 +44,8 @@ from hourglass.certificate.slots import ObservationSlot, Slot, is_single_result_
 from hourglass.chain.calls import Account
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND, format_round
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorSetId
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, format_round
 from messages.types import Attestation, Observation
 
 LOCK_STRIPES = 64

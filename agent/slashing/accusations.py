@@ -6,7 +6,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.slashing import SENTENCE_OF, SLASHER, Stage, view_slasher
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
 MAX_DEADLINE = 2**33

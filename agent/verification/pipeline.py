@@ -45,6 +45,7 @@ from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import ConfinedText
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.execution.speculation import can_run_speculatively
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     BlockNumber,
@@ -55,10 +56,9 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import alarm_plan_of
-from hourglass.workflow.speculation import can_run_speculatively
 from hourglass.workflow.starting_event import EventPosition
-from hourglass.workflow.tick_clock import LEAD_S
+from hourglass.workflow.streams.series import alarm_plan_of
+from hourglass.workflow.streams.tick_clock import LEAD_S
 from messages.types import (
     Attestation,
     Observation,

@@ -6,10 +6,10 @@ from agent.checks import ChainSnapshot
 from agent.signer.unsigned import Deferral
 from agent.signing_times import is_dated_by_chain
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.workflow.alarms import is_alarm
 from hourglass.workflow.identifiers import ChainTime, Tick
-from hourglass.workflow.streams import StreamValue
-from hourglass.workflow.tick_clock import LEAD_S
+from hourglass.workflow.streams.alarms import is_alarm
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.tick_clock import LEAD_S
 
 LONG_WAIT_S = 120
 """The wait from which surviving a restart matters more than a journal write and the blocks that speculation saves."""

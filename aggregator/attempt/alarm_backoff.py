@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice, pairwise
 
-from hourglass.workflow.alarms import FIRST_BACKOFF_S, decode_found, fast_actions
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution import ExecutionState
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
-from hourglass.workflow.series import ContinuousPlan, alarm_plan_of
-from hourglass.workflow.streams import StreamValue
-from hourglass.workflow.tick_depth import read_delay_s
+from hourglass.workflow.streams.alarms import FIRST_BACKOFF_S, decode_found, fast_actions
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import ContinuousPlan, alarm_plan_of
+from hourglass.workflow.streams.tick_depth import read_delay_s
 
 MAX_EARLIER_EXECUTIONS = 64
 """The number of executions that are read. An alarm that outlasts them starts again at the first wait."""

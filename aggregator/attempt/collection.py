@@ -32,7 +32,7 @@ from aggregator.attempt.proposer import Proposer
 from aggregator.attempt.responses import SlotResponses
 from aggregator.attempt.tree_recovery import TreeRecovery
 from hourglass.reasons import Reason
-from hourglass.workflow.series import keyed_plan_of
+from hourglass.workflow.streams.series import keyed_plan_of
 from messages.types import Attestation, Proposal, SeriesProposal
 
 MAX_NAMED_RECIPIENTS = 64

@@ -14,7 +14,7 @@ from hourglass.certificate.slots import Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, MessageHash, Round, Tick
-from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.streams.keyed.tree import KeyedTree
 from messages.types import (
     Attestation,
     Observation,

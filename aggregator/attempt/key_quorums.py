@@ -12,7 +12,7 @@ from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.keyed_reduction import could_gain_key, decode_reports, reporter_sets
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.identifiers import Address, StakeWeight
-from hourglass.workflow.phase_tolerance import key_tolerance_of
+from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
 
 
 def should_wait_for_keys(

@@ -11,8 +11,8 @@ from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.observation_limits import ENTRY_BYTES, room_for_observations
-from hourglass.workflow.phase_tolerance import key_tolerance_of
+from hourglass.workflow.streams.observation_limits import ENTRY_BYTES, room_for_observations
+from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
 
 
 def choose_observers(

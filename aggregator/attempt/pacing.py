@@ -18,9 +18,9 @@ from enum import Enum
 from aggregator.attempt.events import ProofCostRead
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import MAX_TICK_RETRIES_PER_S, TimingConfig
-from hourglass.workflow.aggregator_order import fallback_timeout_s, key_wait_s
+from hourglass.workflow.execution.aggregator_order import fallback_timeout_s, key_wait_s
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.phase_tolerance import key_tolerance_of
+from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
 
 WEI_PER_SECOND = 10**14
 """The gas saving that justifies waiting one second for late signatures: 0.0001 ether."""

@@ -12,9 +12,9 @@ from aggregator.attempt.tree_recovery import TreeRecovery
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD
+from hourglass.workflow.execution.aggregator_order import ROUND_LOOK_AHEAD
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import Round
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Proposal, SeriesProposal
 
 USED_ROUND_STAKE_DIVISOR = 3

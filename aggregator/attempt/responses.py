@@ -20,7 +20,8 @@ from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, Observatio
 from hourglass.certificate.stake_tally import Tally, TallyOutcome, quorum_reached
 from hourglass.errors import PointError
 from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informative, reason_by_code
-from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_leader
+from hourglass.workflow.execution.aggregator_order import ROUND_LOOK_AHEAD, round_leader
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
     Address,
     Digest,
@@ -31,9 +32,8 @@ from hourglass.workflow.identifiers import (
     Round,
     StakeWeight,
 )
-from hourglass.workflow.observation_limits import observation_limit
-from hourglass.workflow.series import TickSchedule, tick_schedule_of
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.streams.observation_limits import observation_limit
+from hourglass.workflow.streams.series import TickSchedule, tick_schedule_of
 from messages.types import SET_KEY_REVISION, Attestation, Observation, Refusal
 
 MAX_ACCUSATIONS = 4

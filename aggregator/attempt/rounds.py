@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.workflow.aggregator_order import round_at, round_leader
+from hourglass.workflow.execution.aggregator_order import round_at, round_leader
 from hourglass.workflow.identifiers import ChainTime, Round
 
 

@@ -62,10 +62,10 @@ from aggregator.leader_rotation import DAY_S, TimingConfig, backoff_s, min_backo
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ContractKind, tick_of
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import preceding_aggregators
+from hourglass.workflow.execution.aggregator_order import preceding_aggregators
+from hourglass.workflow.execution.speculation import SPECULATIVE_HANDLER_ROUNDS
 from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
-from hourglass.workflow.speculation import SPECULATIVE_HANDLER_ROUNDS
-from hourglass.workflow.tick_clock import TOLERANCE_S
+from hourglass.workflow.streams.tick_clock import TOLERANCE_S
 from messages.types import Attestation, Observation, Refusal, TickCertificate
 
 WHOLE_PHASE = Tick(0)

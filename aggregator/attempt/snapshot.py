@@ -16,7 +16,7 @@ from aggregator.status_types import (
 from hourglass.certificate.operator_table import Member
 from hourglass.certificate.ticks import decode_bitmap
 from hourglass.workflow.identifiers import Address, Digest, Tick
-from hourglass.workflow.series import decode_certified_value
+from hourglass.workflow.streams.series import decode_certified_value
 
 
 def build_attempt_status(

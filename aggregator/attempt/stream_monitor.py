@@ -29,11 +29,11 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.stream_health import AbsentOperator, StaleKey, StreamHealth, StreamState
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.keyed.keys import MAX_KEYS, KeyList, split_key_list
-from hourglass.workflow.keyed.observations import KeyedObservation
-from hourglass.workflow.phase_tolerance import key_tolerance_of
-from hourglass.workflow.series import TickSchedule
-from hourglass.workflow.streams import HEADER_BYTES, StreamFormat
+from hourglass.workflow.streams.keyed.keys import MAX_KEYS, KeyList, split_key_list
+from hourglass.workflow.streams.keyed.observations import KeyedObservation
+from hourglass.workflow.streams.latest import HEADER_BYTES, StreamFormat
+from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
+from hourglass.workflow.streams.series import TickSchedule
 
 GRACE_S = 10
 """Seconds for which a value, key or operator may be overdue. A stream with a longer interval gets one interval."""

@@ -8,8 +8,12 @@ from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.workflow.conditions.trigger_conditions import DynamicCondition
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,
@@ -20,10 +24,6 @@ from hourglass.workflow.identifiers import (
     Round,
 )
 from hourglass.workflow.phases import PLANS, PhasePlan
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.trigger_conditions import DynamicCondition
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import awaited_deliveries, evaluate_from_results
 from messages.types import PhaseRequest
 
 

@@ -14,9 +14,9 @@ from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.phase_tolerance import key_tolerance_of
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
 from messages.types import Attestation
 
 

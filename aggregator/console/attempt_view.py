@@ -19,8 +19,8 @@ from hourglass.records.result_text import (
 )
 from hourglass.records.status_answers import Snapshot, WeightedResponses, decode_hex, tally_snapshot
 from hourglass.records.typed_results import decode_result, format_scaled
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.streams.decimals import decimals_of
 
 MAX_NAMES = 12
 """Maximum number of operators named in one sentence."""

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import islice
 
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import WorkflowId
 
 PAGE_SIZE = 50

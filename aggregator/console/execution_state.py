@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from aggregator.console.formats import ALARM, EXECUTIONS, IDLE, WATCHING, DisplayState, Icon
 from hourglass.records.result_text import DecodedResult
 from hourglass.records.typed_results import decode_result
-from hourglass.workflow.alarms import decode_found
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.release import release_of
-from hourglass.workflow.series import alarm_plan_of
+from hourglass.workflow.streams.alarms import decode_found
+from hourglass.workflow.streams.series import alarm_plan_of
 
 QUORUM_FAILING = DisplayState(Icon.FAILED, "Quorum failing")
 ACTING = DisplayState(Icon.RUNNING, "Alarm")

@@ -32,16 +32,16 @@ from hourglass.records.result_text import DecodedResult
 from hourglass.records.status_answers import Snapshot, best_snapshot_per_phase, decode_hex, describe_progress
 from hourglass.records.typed_results import decode_payload, decode_result
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.drawing.diagram import format_duration, format_threshold
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     PhaseFailed,
     WorkflowCancelled,
     WorkflowCompleted,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus
+from hourglass.workflow.execution.state import OPEN, ExecutionState, PhaseStatus
+from hourglass.workflow.execution.watching import watches_present
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, PhaseIndex
-from hourglass.workflow.watching import watches_present
+from hourglass.workflow.review.drawing.diagram import format_duration, format_threshold
 
 EXECUTION_END_EVENTS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
 OPEN_STATES = [PHASES[status] for status in OPEN] + [WATCHING]

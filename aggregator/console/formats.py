@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from hourglass.workflow.drawing.diagram import format_duration
-from hourglass.workflow.execution import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.state import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
 from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
+from hourglass.workflow.review.drawing.diagram import format_duration
 
 FULL_BPS = 10_000
 PER_CENT = 100

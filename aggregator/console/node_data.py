@@ -16,7 +16,7 @@ from aggregator.status_types import StreamStatus
 from hourglass.chain.port import Block
 from hourglass.records.progress import Progress
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.history import History
 from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainTime,

@@ -13,16 +13,16 @@ from typing import Any, NamedTuple
 from aggregator.console.formats import DisplayState, Icon, format_seconds
 from hourglass.records.attempt_events import reconstruct_attempts
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.drawing.diagram import DiagramNode, build_drawing
-from hourglass.workflow.drawing.layout import Box, lay_out
-from hourglass.workflow.drawing.svg import edge_path
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     ExecutionEvent,
     PhaseFailed,
     PhaseSkipped,
     PhaseTimedOut,
 )
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
+from hourglass.workflow.review.drawing.diagram import DiagramNode, build_drawing
+from hourglass.workflow.review.drawing.layout import Box, lay_out
+from hourglass.workflow.review.drawing.svg import edge_path
 
 Times = Mapping[BlockNumber, ChainTime]
 Events = Sequence[tuple[BlockNumber, ExecutionEvent]]

@@ -31,7 +31,7 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.records.status_answers import decode_hex
 from hourglass.records.typed_results import decode_payload, decode_result
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
 
 

@@ -17,8 +17,8 @@ from markupsafe import Markup
 from aggregator.console.formats import format_percent, format_seconds, shorten_hex
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.secrets.redaction import redact
-from hourglass.workflow.drawing.diagram import format_duration
-from hourglass.workflow.speculation import format_round
+from hourglass.workflow.execution.speculation import format_round
+from hourglass.workflow.review.drawing.diagram import format_duration
 
 ASSET_CONTENT_TYPES = {
     "console.css": "text/css",

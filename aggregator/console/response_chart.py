@@ -14,8 +14,8 @@ from aggregator.console.formats import OperatorNames, format_seconds, result_lab
 from hourglass.records.status_answers import Snapshot, WeightedResponses
 from hourglass.records.typed_results import decode_result
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.execution.speculation import format_round
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.speculation import format_round
 
 SCALES_S = (
     *(0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30),

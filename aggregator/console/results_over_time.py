@@ -12,8 +12,8 @@ from aggregator.console.formats import PHASES, DisplayState
 from aggregator.console.overview import Events
 from hourglass.records.result_text import DecodedResult
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.events import PhaseCompleted, PhaseFailed, PhaseTimedOut
-from hourglass.workflow.execution import ExecutionState, PhaseState, PhaseStatus
+from hourglass.workflow.execution.events import PhaseCompleted, PhaseFailed, PhaseTimedOut
+from hourglass.workflow.execution.state import ExecutionState, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 MAX_EXECUTIONS = 200

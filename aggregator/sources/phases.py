@@ -22,9 +22,9 @@ from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.events import LoggedEvent, PhaseStarted
-from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.events import LoggedEvent, PhaseStarted
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,

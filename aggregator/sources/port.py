@@ -12,7 +12,7 @@ from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.past_events import BackfillBatch
 from hourglass.reasons import Reason
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 

@@ -30,7 +30,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.reasons import Reason
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, OperatorSetId, Tick
 from messages.types import Attestation
 

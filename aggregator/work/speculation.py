@@ -31,10 +31,10 @@ from hourglass.chain.phase_inputs import read_open_attempt
 from hourglass.chain.port import PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, PhaseStatus
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND, can_run_speculatively
+from hourglass.workflow.execution.state import ExecutionState, IllegalTransitionError, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.observation_limits import has_room_for_certificates
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, can_run_speculatively
+from hourglass.workflow.streams.observation_limits import has_room_for_certificates
 from messages.fields import MAX_SPECULATIVE_CERTIFICATES
 
 MIN_BLOCK_TIME_S = 2.0

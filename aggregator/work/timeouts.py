@@ -12,7 +12,7 @@ from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.chain.watcher import HeadAdvanced
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
 
 
 @dataclass(slots=True, eq=False)

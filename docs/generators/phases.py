@@ -11,10 +11,17 @@ from generators.prose import NOTE, table
 from hourglass.cli.config.schema import attribute_docstrings, collapse_to_one_line
 from hourglass.testing.fakes.chain import calls as memory_performance
 from hourglass.testing.fakes.chain.after_deadline import DeadlineAction
-from hourglass.workflow import definition, execution, series, tick_clock, validation
+from hourglass.workflow import definition, validation
 from hourglass.workflow.definition import FailurePolicy, TriggerMode
-from hourglass.workflow.execution import EXECUTION_TRANSITIONS, TRANSITIONS, ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution import state as execution
+from hourglass.workflow.execution.state import (
+    EXECUTION_TRANSITIONS,
+    TRANSITIONS,
+    ExecutionStatus,
+    PhaseStatus,
+)
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.streams import series, tick_clock
 from messages import fields, wire
 
 S = TypeVar("S", PhaseStatus, ExecutionStatus)

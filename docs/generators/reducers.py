@@ -8,10 +8,11 @@ from typing import Any
 import hourglass
 from generators.docstrings import parse_docstring, render_function
 from generators.prose import NOTE, table
-from hourglass.workflow import merkle, reducers, votes
+from hourglass.workflow.authoring.stake_tolerance import format_percent
 from hourglass.workflow.identifiers import BasisPoints
-from hourglass.workflow.reducers import Reducer, Weighed
-from hourglass.workflow.stake_tolerance import format_percent
+from hourglass.workflow.reducers import basic as reducers
+from hourglass.workflow.reducers import merkle, votes
+from hourglass.workflow.reducers.basic import Reducer, Weighed
 
 MODULES: tuple[tuple[ModuleType, str], ...] = (
     (reducers, "Values, numbers and lists"),

@@ -10,11 +10,12 @@ import hourglass
 from generators.docstrings import render_function
 from generators.prose import NOTE, table
 from hourglass.cli.config.schema import attribute_docstrings, collapse_to_one_line
-from hourglass.workflow import trigger_conditions, trigger_encoding, trigger_rules, triggers
+from hourglass.workflow.authoring import triggers
+from hourglass.workflow.conditions import trigger_conditions, trigger_encoding, trigger_rules
+from hourglass.workflow.conditions.trigger_conditions import Comparison, Condition, TriggerConditionType
+from hourglass.workflow.conditions.trigger_description import COMPARISON_PHRASES, describe_condition
+from hourglass.workflow.conditions.trigger_encoding import CHILDREN_ABI, ENVELOPE_ABI, LEAVES
 from hourglass.workflow.identifiers import WORD_BYTES, Address
-from hourglass.workflow.trigger_conditions import Comparison, Condition, TriggerConditionType
-from hourglass.workflow.trigger_description import COMPARISON_PHRASES, describe_condition
-from hourglass.workflow.trigger_encoding import CHILDREN_ABI, ENVELOPE_ABI, LEAVES
 
 EXAMPLES = (
     "always()",

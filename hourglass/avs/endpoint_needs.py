@@ -23,7 +23,7 @@ from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import ARCHIVE_ADVICE
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.tick_depth import SUGGESTED_DEPTH
+from hourglass.workflow.streams.tick_depth import SUGGESTED_DEPTH
 
 TABLE_HISTORY_DAYS = 14
 """Tables come weekly, and an attempt can use its table for another week."""

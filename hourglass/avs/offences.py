@@ -10,14 +10,14 @@ from enum import Enum, StrEnum, auto
 from typing import assert_never
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.alarms import decode_found
+from hourglass.workflow.conditions.trigger_conditions import AllOf, AnyOf, Condition, alarm_phase_of
+from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
-from hourglass.workflow.phase_tolerance import signers_vouch_for_value, tolerance_of
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import alarm_plan_of, keyed_plan_of
-from hourglass.workflow.trigger_conditions import AllOf, AnyOf, Condition, alarm_phase_of
-from hourglass.workflow.trigger_encoding import decode
+from hourglass.workflow.streams.alarms import decode_found
+from hourglass.workflow.streams.phase_tolerance import signers_vouch_for_value, tolerance_of
+from hourglass.workflow.streams.series import alarm_plan_of, keyed_plan_of
 
 
 class Kind(StrEnum):

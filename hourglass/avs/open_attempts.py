@@ -11,8 +11,8 @@ from hourglass.errors import ChainError
 from hourglass.operations.progress import Progress
 from hourglass.operations.releases.history import events_since
 from hourglass.reasons import Reason
-from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.execution import OPEN, ExecutionStatus
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.state import OPEN, ExecutionStatus
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,

@@ -5,7 +5,7 @@ from functools import partial
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import decode_leniently
+from hourglass.workflow.encoding.abi import decode_leniently
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 
 METADATA_TOPIC = keccak(b"OperatorMetadataURIUpdated(address,string)")

@@ -2,7 +2,7 @@
 
 from hourglass.avs.deployment import MANAGER, AvsDeployment, Site
 from hourglass.avs.values import format_shares
-from hourglass.workflow.drawing.diagram import format_duration
+from hourglass.workflow.review.drawing.diagram import format_duration
 
 
 async def list_permanent_choices(deployment: AvsDeployment, site: Site) -> dict[str, str]:

@@ -40,9 +40,9 @@ from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, FeedValue, values_in
 from hourglass.extensions.delivery.contracts.feed_thresholds import read_versions
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -59,7 +59,7 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     Tick,
 )
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
 
 SUBMISSIONS = (
     "submitPhaseResult(bytes32,uint32,uint32,bytes,bytes)",

@@ -12,7 +12,7 @@ from hourglass.avs.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, T
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
-from hourglass.workflow.reducers import ALL_BPS
+from hourglass.workflow.reducers.basic import ALL_BPS
 
 
 def build_terms(slashing: SlashingConfig, entry: OperatorSetConfig) -> Terms:

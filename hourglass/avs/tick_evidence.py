@@ -9,11 +9,11 @@ from hourglass.chain.port import Block, Chain
 from hourglass.chain.tick_blocks import TickBlock, TickBlockFinder
 from hourglass.errors import ChainError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import ChainTime
-from hourglass.workflow.series import decode_continuous_metadata, depth_of
-from hourglass.workflow.tick_clock import LEAD_S
-from hourglass.workflow.tick_depth import read_delay_s
+from hourglass.workflow.streams.series import decode_continuous_metadata, depth_of
+from hourglass.workflow.streams.tick_clock import LEAD_S
+from hourglass.workflow.streams.tick_depth import read_delay_s
 
 OUTSIDE_ATTEMPTS = "The tick's time is outside the phase's attempts on this chain."
 

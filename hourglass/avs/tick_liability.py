@@ -12,8 +12,8 @@ from hourglass.certificate.submitted_ticks import SubmittedTick
 from hourglass.extensions.delivery.contracts.feed_thresholds import find_streams, lower_to_feed
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import BasisPoints
-from hourglass.workflow.series import stream_format_of
-from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.streams.latest import StreamFormat
+from hourglass.workflow.streams.series import stream_format_of
 
 
 class TickTerms(NamedTuple):

@@ -17,8 +17,8 @@ from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.operator_table import OperatorInfo, OperatorTable, root_from_proof
 from hourglass.errors import PointError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import decode_leniently
-from hourglass.workflow.abi import encode as abi_encode
+from hourglass.workflow.encoding.abi import decode_leniently
+from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.identifiers import WORD_BYTES, Address, MessageHash, ReferenceTimestamp, StakeWeight
 
 CERTIFICATE_ABI = (

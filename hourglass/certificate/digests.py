@@ -13,8 +13,8 @@ from typing import Any
 
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import encode as abi_encode
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, WorkflowDefinition
+from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,

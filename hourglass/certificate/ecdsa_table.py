@@ -13,8 +13,8 @@ from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signers
 from hourglass.certificate.operator_table import CurveType, Membership
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import decode_leniently
-from hourglass.workflow.abi import encode as abi_encode
+from hourglass.workflow.encoding.abi import decode_leniently
+from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.identifiers import (
     Address,
     Digest,

@@ -19,7 +19,7 @@ from operator import ge
 
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS, missing_stake
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
-from hourglass.workflow.tolerance import Distance
+from hourglass.workflow.reducers.tolerance import Distance
 
 
 def quorum_weights(totals: Sequence[StakeWeight], threshold: BasisPoints) -> list[int]:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from hourglass.bls.signatures import BlsSigner
 from hourglass.certificate.digests import ecdsa_key_registration_digest, key_registration_digest
 from hourglass.certificate.ecdsa import EcdsaSigner
-from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import Address, ChainId, Digest, OperatorSetId
 
 REGISTER_KEY = "registerKey(address,(address,uint32),bytes,bytes)"

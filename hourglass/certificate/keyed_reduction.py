@@ -19,10 +19,10 @@ from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.key_agreement import KeyAgreement, quorum_weights
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.identifiers import Address, BasisPoints, StakeWeight
-from hourglass.workflow.keyed.keys import MAX_KEYS, KeyList, key_list_of
-from hourglass.workflow.keyed.observations import KeyedObservation
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.tolerance import Distance
+from hourglass.workflow.reducers.tolerance import Distance
+from hourglass.workflow.streams.keyed.keys import MAX_KEYS, KeyList, key_list_of
+from hourglass.workflow.streams.keyed.observations import KeyedObservation
+from hourglass.workflow.streams.keyed.tree import KeyedTree
 
 
 class KeysDisputedError(ValueError):

@@ -11,9 +11,9 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
 from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table, table_lifetime
-from hourglass.workflow.critical_path import worst_case_windows
+from hourglass.workflow.conditions.trigger_conditions import TimeThreshold
+from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import (
     BasisPoints,
     ChainTime,
@@ -22,12 +22,16 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     StakeWeight,
 )
-from hourglass.workflow.keyed.keys import MAX_KEY_BYTES, MAX_KEYS
-from hourglass.workflow.observation_limits import allows_large_observations, keys_that_fit, observation_limit
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import alarm_plan_of, keyed_plan_of, tick_schedule_of
-from hourglass.workflow.trigger_conditions import TimeThreshold
-from hourglass.workflow.trigger_encoding import decode
+from hourglass.workflow.review.critical_path import worst_case_windows
+from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.streams.keyed.keys import MAX_KEY_BYTES, MAX_KEYS
+from hourglass.workflow.streams.observation_limits import (
+    allows_large_observations,
+    keys_that_fit,
+    observation_limit,
+)
+from hourglass.workflow.streams.series import alarm_plan_of, keyed_plan_of, tick_schedule_of
 
 MAX_SERIES_SIGNATURES = 13_000
 """The maximum number of ECDSA signatures in a tick series.

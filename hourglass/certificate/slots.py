@@ -12,7 +12,8 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -23,7 +24,6 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 MAX_TASK_BYTES = 131_072
 """The maximum size of a task's payload, and of its result.

@@ -16,7 +16,7 @@ from hourglass.certificate.slots import Slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -29,8 +29,8 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.keyed.tree import KeyedTree, KeyedValue
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree, KeyedValue
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 PROOF_ABI = "(uint32,uint64,address,uint32,uint32,uint32,uint64,uint32,bytes,bytes)"
 PROOF_TYPES = {

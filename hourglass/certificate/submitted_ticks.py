@@ -30,8 +30,8 @@ from hourglass.workflow.identifiers import (
     Tick,
     WorkflowId,
 )
-from hourglass.workflow.keyed.tree import KeyedValue
-from hourglass.workflow.streams import MAX_ACTION_BYTES, StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedValue
+from hourglass.workflow.streams.latest import MAX_ACTION_BYTES, StreamFormat, StreamValue
 
 OFFSET_PATTERN = re.compile(rb"(?=\x00{29}|\xff{29})")
 """Matches wherever a word could be an offset, forwards or backwards."""

@@ -16,8 +16,7 @@ from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signers
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.workflow import abi
-from hourglass.workflow.alarms import ALARM_ABI, encode_last_tick
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import (
     BasisPoints,
     Digest,
@@ -27,8 +26,9 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     Tick,
 )
-from hourglass.workflow.series import TickSchedule, build_series, encode_series
-from hourglass.workflow.streams import encode_final_stream_result
+from hourglass.workflow.streams.alarms import ALARM_ABI, encode_last_tick
+from hourglass.workflow.streams.latest import encode_final_stream_result
+from hourglass.workflow.streams.series import TickSchedule, build_series, encode_series
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class CertifiedTick:
     tick: Tick
     round: Round
     value: bytes
-    """An encoded `hourglass.workflow.series.TickValue`."""
+    """An encoded `hourglass.workflow.streams.series.TickValue`."""
     signers: bytes
     """A bitmap of the operators that signed, with as few bytes as the operator table needs.
 

@@ -7,7 +7,7 @@ from itertools import islice
 
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.common.keccak import keccak
-from hourglass.workflow.approval_encoding import decode_contract_approval, normalize_signature
+from hourglass.workflow.conditions.approval_encoding import decode_contract_approval, normalize_signature
 from hourglass.workflow.identifiers import Address, Digest
 
 MAX_CHECKS_PER_ACCOUNT = 4

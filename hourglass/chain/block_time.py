@@ -18,7 +18,7 @@ from typing import NamedTuple, Protocol
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import MAX_REWIND_BLOCKS
+from hourglass.workflow.execution.events import MAX_REWIND_BLOCKS
 from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber, ChainTime
 
 MIN_BLOCK_S = 0.1

@@ -24,7 +24,7 @@ from hourglass.chain.phase_guard import PHASE_GUARD, parse_phase_guard
 from hourglass.chain.roles import role_name
 from hourglass.chain.schedule_marks import describe_mark
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import decode_leniently, encode
+from hourglass.workflow.encoding.abi import decode_leniently, encode
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 MAX_SHOWN_BYTES = 100

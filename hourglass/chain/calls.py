@@ -12,7 +12,7 @@ from hourglass.certificate.ecdsa import EcdsaSigner, sign_digest
 from hourglass.chain.codec import load_contract
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,

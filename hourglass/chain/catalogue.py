@@ -10,7 +10,7 @@ from importlib import resources
 from typing import Any
 
 from hourglass.chain.codec import SELECTOR_BYTES, Contract
-from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
 Parameter = dict[str, Any]
 """A parameter as in an ABI: its name and type, and the components of a struct."""

@@ -11,8 +11,8 @@ from importlib import resources
 from typing import Any
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import WORD, decode_leniently, encode
-from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.abi import WORD, decode_leniently, encode
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
 SELECTOR_BYTES = 4
 PANIC_SELECTOR = bytes.fromhex("4e487b71")

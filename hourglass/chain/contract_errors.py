@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 
 REASONS = {
     # Lookups

@@ -17,11 +17,11 @@ from hourglass.workflow.definition import (
     TriggerMode,
     WorkflowDefinition,
 )
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     LoggedEvent,
     WorkflowEvent,
 )
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,

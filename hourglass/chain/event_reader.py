@@ -13,9 +13,9 @@ from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.log_bloom import may_have_events
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.view_calls import ContractCalls
-from hourglass.workflow.events import MAX_REWIND_BLOCKS, LoggedEvent
+from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter
+from hourglass.workflow.execution.events import MAX_REWIND_BLOCKS, LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.log_filters import Emitters, TopicFilter
 
 T = TypeVar("T")
 LogDecoder = Callable[[list[Any]], tuple[T, ...]]

@@ -6,7 +6,7 @@ from hourglass.chain.missing_events import ScannedBlocks, first_block_with_missi
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, PhaseIndex
 
 FIRST_RANGE = 100

@@ -17,7 +17,7 @@ from hourglass.chain.view_batches import ViewCall
 from hourglass.chain.view_calls import ContractCalls, block_hash_param, parse_hex_bytes, parse_hex_quantity
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import SeenEvent, Transaction
+from hourglass.workflow.handler.chain_reads import SeenEvent, Transaction
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, TxHash
 
 LOW_GAS_MEMORY_S = 600

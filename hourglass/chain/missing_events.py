@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     ConditionalTriggerActivated,
     LoggedEvent,
     PhaseCompleted,
@@ -22,7 +22,7 @@ from hourglass.workflow.events import (
     WorkflowExecutionStarted,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 PHASE_END_EVENTS = (PhaseCompleted, PhaseFailed, PhaseTimedOut, PhaseSkipped)

@@ -27,7 +27,7 @@ from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
 
 CORE, REGISTRAR = load_contract("LocalCore"), load_contract("WorkflowAVSRegistrar")

@@ -10,7 +10,7 @@ from hourglass.chain.eigenlayer_errors import SIGNATURES
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
 from hourglass.project.foundry_output import foundry_output
-from hourglass.workflow.abi_signatures import FunctionSignature, parse_function_signature
+from hourglass.workflow.encoding.abi_signatures import FunctionSignature, parse_function_signature
 
 
 def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:

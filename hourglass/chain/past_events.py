@@ -18,7 +18,7 @@ from hourglass.chain.watcher import RETRY_CEILING_S, E, EventSource, HeadAdvance
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.history import RewindError
+from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.identifiers import BlockNumber
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 

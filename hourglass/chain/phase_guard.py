@@ -9,7 +9,7 @@ without any authority of the account that sends it.
 from hourglass.chain.calls import CallContract
 from hourglass.chain.create2 import FACTORY, SALT
 from hourglass.common.keccak import keccak
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ExecutionId, PhaseIndex
 
 PHASE_GUARD = "requireActivePhase"

@@ -5,8 +5,8 @@ from hourglass.chain.results import read_phase_result
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.state import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 

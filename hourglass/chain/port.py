@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Protocol
 
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.view_batches import ViewCall
-from hourglass.workflow.chain_reads import Transaction
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import LoggedEvent
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter
+from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.handler.chain_reads import Transaction
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -32,7 +33,6 @@ from hourglass.workflow.identifiers import (
     TxHash,
     WorkflowId,
 )
-from hourglass.workflow.log_filters import Emitters, TopicFilter
 from hourglass.workflow.phases import PhaseType
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowRegistered
 from hourglass.workflow.identifiers import WORD_BYTES, Address, WorkflowId
 
 NO_WORKFLOW = WorkflowId(bytes(WORD_BYTES))

@@ -5,7 +5,7 @@ from functools import partial
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.workflow.definition import UNTIL_FINALIZED
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog, ExecutionView, PhaseView
 from hourglass.common.keccak import keccak
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.state import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, PHASE_COMPLETED_TOPIC, origin_topics
 

@@ -16,7 +16,7 @@ from hourglass.chain.port import Block, ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import decode_leniently
+from hourglass.workflow.encoding.abi import decode_leniently
 from hourglass.workflow.identifiers import Address, OperatorSetId, TxHash
 
 MANAGER, SLASHER = "LocalAllocationManager", "AllocationManagerSlasher"

@@ -15,7 +15,7 @@ from hourglass.certificate.certification import (
 )
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.errors import RefusedError
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import WORD_BYTES, MessageHash, ReferenceTimestamp
 
 SUBMIT = "submitPhaseResult"

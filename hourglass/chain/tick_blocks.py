@@ -21,7 +21,7 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
-from hourglass.workflow.tick_depth import is_early_tick, read_time
+from hourglass.workflow.streams.tick_depth import is_early_tick, read_time
 
 MAX_HEADERS, MAX_STARTS = 1_024, 4_096
 FRESH_S = 0.5

@@ -24,10 +24,11 @@ from hourglass.chain.port import Block
 from hourglass.chain.view_batches import ViewCall, decode_views, encode_views
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow import abi, trigger_encoding
-from hourglass.workflow.approval_encoding import contract_approval
+from hourglass.workflow.conditions import trigger_encoding
+from hourglass.workflow.conditions.approval_encoding import contract_approval
+from hourglass.workflow.conditions.trigger_conditions import MultiSig
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, Digest
-from hourglass.workflow.trigger_conditions import MultiSig
 
 T = TypeVar("T")
 EMPTY_TRIE_ROOT = bytes.fromhex("56e81f171bcc55a6ff8345e692c0f86e5b48e01b996cadc001622fb5e363b421")
@@ -283,7 +284,7 @@ def _is_out_of_gas(error: ChainError) -> bool:
 
 
 def _reverted_error(data: bytes) -> RevertedError:
-    from hourglass.workflow.abi_signatures import describe_revert
+    from hourglass.workflow.encoding.abi_signatures import describe_revert
 
     # Derive the message from the revert data, because the endpoint's own text differs between clients.
     return RevertedError(Reason.CALL_REFUSED, UNNAMED_ERROR, describe_revert(data), data)

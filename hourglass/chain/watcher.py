@@ -28,7 +28,7 @@ from hourglass.chain.port import Block
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 RETRY_CEILING_S = 5.0

@@ -39,15 +39,15 @@ from hourglass.operations.streaming import Streamed, chosen_keys, decode_streame
 from hourglass.reasons import Reason
 from hourglass.records.sources import Sources
 from hourglass.releases.bundle import parse_digest
-from hourglass.workflow.alarms import Found
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.encoding.value_codecs import Struct, payload_bytes
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId
-from hourglass.workflow.keyed.tree import MerkleRoot
 from hourglass.workflow.release import release_of, with_release
-from hourglass.workflow.streams import Latest
-from hourglass.workflow.value_codecs import Struct, payload_bytes
+from hourglass.workflow.streams.alarms import Found
+from hourglass.workflow.streams.keyed.tree import MerkleRoot
+from hourglass.workflow.streams.latest import Latest
 
 if TYPE_CHECKING:
     from eth_account.signers.local import LocalAccount

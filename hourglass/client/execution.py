@@ -16,11 +16,11 @@ from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.records.explanation import Explanation, explain_execution
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import NoResultError
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.handler.context import NoResultError
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.release import with_release
 

@@ -19,10 +19,10 @@ from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 T = TypeVar("T")

@@ -24,13 +24,13 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.encoding.value_codecs import Struct, payload_bytes
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_threshold
-from hourglass.workflow.series import keyed_plan_of
-from hourglass.workflow.value_codecs import Struct, payload_bytes
+from hourglass.workflow.streams.series import keyed_plan_of
 
 MAX_DECIMALS = 255
 MAX_GAS_PRICE_GWEI = 10**10

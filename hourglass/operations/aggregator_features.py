@@ -7,18 +7,18 @@ from dataclasses import dataclass
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.alarms import UNTIL_FEATURE
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
-from hourglass.workflow.series import (
+from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.streams.alarms import UNTIL_FEATURE
+from hourglass.workflow.streams.series import (
     CALLS_FEATURE,
     alarm_plan_of,
     decode_continuous_metadata,
     depth_of,
     sends_calls,
 )
-from hourglass.workflow.tick_depth import DEPTH_FEATURE, read_delay_s
-from hourglass.workflow.update_rule_markers import RULES_FEATURE, details_marker
+from hourglass.workflow.streams.tick_depth import DEPTH_FEATURE, read_delay_s
+from hourglass.workflow.streams.update_rule_markers import RULES_FEATURE, details_marker
 
 RULE = "unchecked_aggregators"
 

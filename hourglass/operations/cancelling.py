@@ -13,7 +13,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowCancelled
+from hourglass.workflow.execution.events import WorkflowCancelled
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 

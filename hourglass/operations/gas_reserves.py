@@ -19,9 +19,9 @@ from hourglass.errors import RevertedError
 from hourglass.operations.gas_deposits import send_to_deposits
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, WorkflowId
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 
 async def can_have_reserve(chain: Chain, target: Address) -> bool:

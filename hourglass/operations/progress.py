@@ -7,7 +7,7 @@ from typing import TypeVar
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
+from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 T = TypeVar("T")
 

@@ -27,11 +27,11 @@ from hourglass.operations.review.timing_checks import check_timeouts
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Severity
-from hourglass.workflow.events import WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowRegistered
 from hourglass.workflow.identifiers import Address, WorkflowId
 from hourglass.workflow.release import release_of
-from hourglass.workflow.series import alarm_plan_of
+from hourglass.workflow.review.definition_warnings import Severity
+from hourglass.workflow.streams.series import alarm_plan_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.operations.progress import Progress
 from hourglass.operations.releases.history import events_since
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId
 
 MAX_VERSIONS = 64

@@ -7,7 +7,7 @@ from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.operations.fees import FeeCallback, ignore_fee, pay_for_start, plan_start_payment
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
 
 

@@ -25,15 +25,15 @@ from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
+from hourglass.workflow.encoding.value_codecs import ValueType
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
-from hourglass.workflow.keyed.keys import parse_chosen_keys
-from hourglass.workflow.keyed.observations import KEYED
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of, stream_format_of
-from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES, StreamFormat
-from hourglass.workflow.value_codecs import ValueType
+from hourglass.workflow.streams.decimals import decimals_of
+from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
+from hourglass.workflow.streams.keyed.observations import KEYED
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import MAX_STREAM_PAYLOAD_BYTES, StreamFormat
+from hourglass.workflow.streams.series import decode_continuous_metadata, keyed_plan_of, stream_format_of
 
 if TYPE_CHECKING:
     from aiohttp import ClientResponse, ClientSession

@@ -18,7 +18,7 @@ from hourglass.errors import ConfigError, DefinitionError
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
 from hourglass.secrets.files import decode_text
-from hourglass.workflow.addresses import author_address
+from hourglass.workflow.encoding.addresses import author_address
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 PROJECT = "hourglass.yaml"

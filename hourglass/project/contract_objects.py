@@ -7,10 +7,10 @@ from pathlib import Path
 from hourglass.errors import DefinitionError
 from hourglass.project.contract_addresses import find_caller_project, look_up_address
 from hourglass.secrets.files import decode_text
-from hourglass.workflow.abi_json import AbiSource, read_declarations
-from hourglass.workflow.abi_signatures import FunctionSignature
-from hourglass.workflow.calls import Contract, chain_of
-from hourglass.workflow.contract_abi import ContractAbi
+from hourglass.workflow.encoding.abi_json import AbiSource, read_declarations
+from hourglass.workflow.encoding.abi_signatures import FunctionSignature
+from hourglass.workflow.encoding.calls import Contract, chain_of
+from hourglass.workflow.encoding.contract_abi import ContractAbi
 from hourglass.workflow.identifiers import Address, strip_chain_prefix, to_address
 
 MAX_ABI_FILE_BYTES = 16 * 2**20

@@ -18,7 +18,7 @@ from hourglass.project.contract_addresses import (
     requested_contracts,
 )
 from hourglass.project.contract_objects import requested_abi_files
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 
 
 @dataclass(frozen=True, slots=True)

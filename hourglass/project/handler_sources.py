@@ -16,7 +16,7 @@ from typing import Any
 from hourglass.errors import HourglassError
 from hourglass.project.name_clashes import describe_name_clash
 from hourglass.project.sandbox_errors import add_sandbox_cause, iter_causes
-from hourglass.workflow.http import HttpRefusedError
+from hourglass.workflow.handler.http import HttpRefusedError
 
 MTIME_BYTES = 4
 """The size of the source modification time field in a `.pyc` header."""

@@ -24,7 +24,7 @@ from hourglass.project.missing_modules import missing_module_advice
 from hourglass.project.name_clashes import INTERNAL_PACKAGES
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 
 SOURCE_FOLDER = "src"
 executed_files = ExecutedFiles()

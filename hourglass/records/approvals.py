@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from hourglass.workflow.conditions.trigger_conditions import MultiSig, leaves_of
+from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.trigger_conditions import MultiSig, leaves_of
-from hourglass.workflow.trigger_encoding import decode
 
 
 @dataclass(frozen=True, slots=True)

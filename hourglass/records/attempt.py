@@ -12,8 +12,11 @@ from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.records.attempt_events import PhaseInputs
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution import OPEN, PhaseStatus
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import OPEN, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,
@@ -25,10 +28,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PLANS, PhasePlan
-from hourglass.workflow.series import Series, TickSchedule, decode_series, tick_schedule_of
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import evaluate_from_results
+from hourglass.workflow.streams.series import Series, TickSchedule, decode_series, tick_schedule_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Generic, Protocol, TypeVar
 
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     ConditionalTriggerActivated,
     PhaseCompleted,
     PhaseFailed,
@@ -18,7 +18,7 @@ from hourglass.workflow.events import (
     WorkflowFailed,
     WorkflowRegistered,
 )
-from hourglass.workflow.execution import ExecutionState, apply_event
+from hourglass.workflow.execution.state import ExecutionState, apply_event
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, InputsHash, PhaseIndex
 
 

@@ -22,7 +22,7 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.participation_record import Record, is_speculative
 from hourglass.records.tracebacks import Traceback
 from hourglass.workflow.identifiers import Address, Digest, Tick
-from hourglass.workflow.observation_limits import observation_limit
+from hourglass.workflow.streams.observation_limits import observation_limit
 from messages.retention import min_ttl_s
 from messages.types import Attestation, Observation, PhaseRequest, Refusal
 

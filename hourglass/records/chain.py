@@ -28,8 +28,8 @@ from hourglass.reasons import Reason
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.attempt_events import AttemptEvents, PhaseInputs
 from hourglass.records.event_log import EventLog
-from hourglass.workflow.events import LoggedEvent, PhaseTimedOut
-from hourglass.workflow.execution import PhaseStatus, status_at
+from hourglass.workflow.execution.events import LoggedEvent, PhaseTimedOut
+from hourglass.workflow.execution.state import PhaseStatus, status_at
 from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainTime,

@@ -11,8 +11,8 @@ from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
-from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, apply_event
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.state import ExecutionState, IllegalTransitionError, apply_event
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, WorkflowId
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from typing import Any
 from hourglass.records.event_log import EventLog
 from hourglass.records.read_position import ReadPosition, cursor_key
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseStarted, WorkflowRegistered
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, PhaseStarted, WorkflowRegistered
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 
 

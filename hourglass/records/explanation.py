@@ -13,13 +13,13 @@ from hourglass.records.sources import Sources
 from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText, inline_summary
+from hourglass.workflow.conditions.trigger_conditions import alarm_phase_of
+from hourglass.workflow.conditions.trigger_description import describe_condition
+from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
-from hourglass.workflow.execution import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
+from hourglass.workflow.execution.state import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
-from hourglass.workflow.trigger_conditions import alarm_phase_of
-from hourglass.workflow.trigger_description import describe_condition
-from hourglass.workflow.trigger_encoding import decode
 
 
 @dataclass(frozen=True, slots=True)

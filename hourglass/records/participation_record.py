@@ -18,8 +18,8 @@ from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Tick
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import check_subject, subject_of
 from messages.types import Attestation, Observation, PhaseRequest, Proposal, Refusal, SeriesProposal
 from messages.wire import Message, decode, encode

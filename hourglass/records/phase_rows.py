@@ -14,8 +14,8 @@ from hourglass.records.status_answers import (
 )
 from hourglass.records.stream_health import STOPPED_REASONS, describe_problems, describe_state
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.events import LoggedEvent
-from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus, status_at
+from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.execution.state import OPEN, ExecutionState, PhaseStatus, status_at
 from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 
 UNDECIDED = OPEN | {PhaseStatus.PENDING}

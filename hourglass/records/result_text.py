@@ -9,10 +9,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import AnyStr
 
-from hourglass.workflow.alarms import decode_found
-from hourglass.workflow.series import decode_certified_value, decode_series
-from hourglass.workflow.streams import decode_stream_result
-from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXT, TEXTS
+from hourglass.workflow.encoding.value_codecs import BYTES_LIST, INT, INTS, TEXT, TEXTS
+from hourglass.workflow.streams.alarms import decode_found
+from hourglass.workflow.streams.latest import decode_stream_result
+from hourglass.workflow.streams.series import decode_certified_value, decode_series
 
 MAX_CHARACTERS = 2_000
 """Maximum number of characters of a value on a console page. The status API returns the full value."""

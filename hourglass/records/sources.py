@@ -27,7 +27,7 @@ from hourglass.records.status_answers import known_ticks, merge_attempt_response
 from hourglass.records.stream_health import freshest_health
 from hourglass.records.tracebacks import group_tracebacks, parse_tracebacks
 from hourglass.records.verdict import Verdict, add_stream_health, add_tick_verdicts, explain
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
 
 if TYPE_CHECKING:

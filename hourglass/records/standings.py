@@ -24,7 +24,7 @@ from hourglass.records.bus_answers import (
 from hourglass.records.participation_record import Record, group_by_attempt
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorSetId, StakeWeight, Tick
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.streams.series import TickValue
 from messages.types import Attestation, Observation, PhaseRequest, Proposal, Refusal, SeriesProposal
 from messages.wire import Message, encode
 

@@ -15,9 +15,9 @@ from hourglass.records.answers import (
     merge_responses,
 )
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, Digest, Round, Tick
-from hourglass.workflow.series import MAX_TICKS, TickValue
+from hourglass.workflow.streams.series import MAX_TICKS, TickValue
 
 Snapshot = Mapping[str, Any]
 """One phase attempt as reported by one aggregator."""

@@ -9,8 +9,8 @@ from typing import Any, Literal, NamedTuple, NotRequired
 from typing_extensions import TypedDict
 
 from hourglass.reasons import Reason
-from hourglass.workflow.alarms import FIRST_BACKOFF_S
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.alarms import FIRST_BACKOFF_S
 
 StreamState = Literal["starting", "running", "stalled", "not_started"]
 STOPPED_REASONS = {"stalled": Reason.STREAM_STALLED, "not_started": Reason.STREAM_NOT_STARTED}

@@ -22,7 +22,7 @@ from hourglass.records.participation_record import is_speculative, message_slot
 from hourglass.records.read_position import ReadPosition, cursor_key
 from hourglass.records.result_text import decode_for_display, format_hex
 from hourglass.records.status_answers import Snapshot, parse_responses
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     LoggedEvent,
     PhaseCompleted,
     PhaseFailed,
@@ -31,8 +31,8 @@ from hourglass.workflow.events import (
     PhaseTimedOut,
     WorkflowRegistered,
 )
+from hourglass.workflow.execution.speculation import SPECULATIVE_LABEL, format_round
 from hourglass.workflow.identifiers import SETTLED_DEPTH, Address, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.speculation import SPECULATIVE_LABEL, format_round
 from messages.types import (
     Attestation,
     Observation,

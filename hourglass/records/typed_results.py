@@ -10,13 +10,13 @@ from functools import partial
 
 from hourglass.records.abi_values import format_abi_values, format_word
 from hourglass.records.result_text import DecodedResult, decode_for_display, decode_single_value
-from hourglass.workflow.actions import decode_action, describe_calls
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.identifiers import WORD_BYTES
-from hourglass.workflow.series import keyed_plan_of, sends_calls
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.streams.actions import decode_action, describe_calls
+from hourglass.workflow.streams.decimals import decimals_of
+from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
 
 ABI_VALUES = "ABI values, with inferred types"
 

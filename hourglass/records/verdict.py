@@ -21,9 +21,9 @@ from hourglass.records.answers import (
 )
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.stream_health import STOPPED_REASONS, StreamHealth, describe_problems
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND, format_round
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, StakeWeight
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, format_round
 
 ENDPOINT_LAG_CODES = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.TASK_UNKNOWN.code})
 """Refusal codes that mean the operator's RPC endpoint does not show the execution or task yet."""

@@ -10,9 +10,9 @@ from hourglass.records.answers import Problem, Source
 from hourglass.records.result_text import LATEST, SERIES, decode_for_display
 from hourglass.records.stream_health import describe_problems, describe_state
 from hourglass.records.verdict import UncountedOperator, Verdict
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.phase_tolerance import describe_spread
+from hourglass.workflow.streams.phase_tolerance import describe_spread
 
 MAX_REASONS = 4
 """Maximum number of reasons in the summary sentence. The detail rows list all reasons."""

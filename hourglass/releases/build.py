@@ -24,7 +24,7 @@ from hourglass.releases.manifest import (
 from hourglass.releases.selection import read_lock, read_project
 from hourglass.releases.source_checks import Use, find_uses
 from hourglass.releases.text import escaped, quoted
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 
 
 def build_bundle(

@@ -16,7 +16,7 @@ from hourglass.reasons import Reason
 from hourglass.releases import limits
 from hourglass.releases.paths import check_path
 from hourglass.releases.text import quoted
-from hourglass.workflow.declarations import is_chain_id, is_host, is_secret_name
+from hourglass.workflow.handler.declarations import is_chain_id, is_host, is_secret_name
 
 FIRST_FORMAT, SECOND_FORMAT = 1, 2
 """The second format marks a bundle that earlier agents cannot run, and must therefore reject. It declares `chains`, or

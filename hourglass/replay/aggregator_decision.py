@@ -32,9 +32,9 @@ from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import BadSignatures, Entropy, certify_or_find_bad_signers
 from hourglass.certificate.slots import Slot
 from hourglass.replay.attempts import RecordedAttempt
-from hourglass.workflow.aggregator_order import round_timeout_s
+from hourglass.workflow.execution.aggregator_order import round_timeout_s
 from hourglass.workflow.identifiers import ChainTime, Round, StakeWeight
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.streams.series import tick_schedule_of
 from messages.types import Attestation, Observation, PhaseRequest, Refusal
 from messages.wire import Message
 

@@ -11,7 +11,7 @@ from hourglass.records.attempt_events import AttemptEvents, reconstruct_attempts
 from hourglass.records.participation_record import message_slot
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     PhaseCompleted,
     PhaseFellBack,
     WorkflowCancelled,
@@ -19,10 +19,10 @@ from hourglass.workflow.events import (
     WorkflowExecutionStarted,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime, Tick
-from hourglass.workflow.series import TickValue, decode_series
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.streams.series import TickValue, decode_series
 from messages.types import SeriesProposal, TickCertificate
 
 TERMINAL_EVENTS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled

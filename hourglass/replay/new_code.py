@@ -15,16 +15,16 @@ from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, decided_slot
 from hourglass.replay.findings import ReplayVerdict, format_result
 from hourglass.replay.operator_results import ReplayTools, recompute_result, verified_ticks
 from hourglass.replay.recording import RecordedMessage, Recording
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.chain_reads import ChainReadError
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.trigger_conditions import DynamicCondition
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.handler.chain_reads import ChainReadError
 from hourglass.workflow.identifiers import Attempt, PhaseIndex, Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import decode_certified_value
-from hourglass.workflow.trigger_conditions import DynamicCondition
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import chain_events
+from hourglass.workflow.streams.series import decode_certified_value
 from messages.types import Proposal
 
 MAX_CHARACTERS = 120

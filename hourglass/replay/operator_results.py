@@ -33,7 +33,7 @@ from hourglass.reasons import Reason
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, certified_ticks
 from hourglass.replay.past_chain import HistoricalChain, resolve_hashed_payload
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     BlockNumber,
@@ -42,8 +42,8 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     Tick,
 )
-from hourglass.workflow.phase_tolerance import describe_spread, find_deviation
-from hourglass.workflow.series import alarm_plan_of, tick_schedule_of
+from hourglass.workflow.streams.phase_tolerance import describe_spread, find_deviation
+from hourglass.workflow.streams.series import alarm_plan_of, tick_schedule_of
 from messages.types import (
     Attestation,
     Observation,

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import ExecutionEvent
+from hourglass.workflow.execution.events import ExecutionEvent
 from hourglass.workflow.identifiers import Address, ChainId, ChainTime, ExecutionId
 from messages.types import Observation, PhaseRequest, Refusal
 from messages.wire import Message

@@ -8,6 +8,7 @@ from hourglass.bls.curve import G1_BYTES, G2_BYTES, G1Point, G2Point
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import Operator, OperatorTable
+from hourglass.workflow.conditions.trigger_encoding import MAX_CONDITION_BYTES
 from hourglass.workflow.definition import (
     MAX_PAYLOAD_BYTES,
     MAX_PHASES,
@@ -20,7 +21,7 @@ from hourglass.workflow.definition import (
     TriggerMode,
     WorkflowDefinition,
 )
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     ConditionalTriggerActivated,
     ExecutionEvent,
     PhaseCompleted,
@@ -37,7 +38,6 @@ from hourglass.workflow.events import (
 )
 from hourglass.workflow.identifiers import WORD_BYTES
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_encoding import MAX_CONDITION_BYTES
 from hourglass.workflow.validation import MAX_METADATA_BYTES, MAX_NAME_BYTES
 from messages.fields import (
     ADDRESS,
@@ -214,4 +214,4 @@ EVENT = FieldCodec(
     _read_event,
     {"type": "array", "minItems": 2, "maxItems": 2},
 )
-"""Encodes an event as its contract name, followed by its fields in the order of `hourglass.workflow.events`."""
+"""Encodes an event as its contract name, followed by its fields in the order of `hourglass.workflow.execution.events`."""

@@ -46,10 +46,10 @@ from hourglass.replay.findings import (
 )
 from hourglass.replay.operator_results import ReplayTools, recompute_result, was_proposed
 from hourglass.replay.recording import Recording
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND, format_round
 from hourglass.workflow.identifiers import Address, Digest
 from hourglass.workflow.release import phase_with_release
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, format_round
 from messages.types import Attestation, Observation
 
 REDUCE_TIMEOUT_S = 10.0

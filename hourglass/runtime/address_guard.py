@@ -24,7 +24,7 @@ from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.bounded_connector import BoundedConnector
 from hourglass.runtime.proxy import INTERNAL_NAME, send_through
-from hourglass.workflow.permissions import covers
+from hourglass.workflow.handler.permissions import covers
 
 Resolve = Callable[[str], Awaitable[Sequence[str]]]
 """Returns the IP addresses of a host name. Raises OSError if the lookup fails."""

@@ -12,8 +12,9 @@ from typing import Any
 
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.runtime.request_queue import RequestQueue
-from hourglass.workflow.block_header import BlockHeader
-from hourglass.workflow.chain_reads import (
+from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES, Emitters, TopicFilter, alternatives
+from hourglass.workflow.handler.block_header import BlockHeader
+from hourglass.workflow.handler.chain_reads import (
     MIN_BATCH_CALLS,
     CallResult,
     ChainReader,
@@ -28,7 +29,6 @@ from hourglass.workflow.chain_reads import (
     unpack_event,
 )
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, to_address
-from hourglass.workflow.log_filters import MAX_ALTERNATIVES, Emitters, TopicFilter, alternatives
 
 MAX_TOPICS = 4
 """The most topics that an EVM log can have."""

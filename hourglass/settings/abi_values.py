@@ -13,8 +13,8 @@ from typing import Any
 from hourglass.common.amounts import parse_number
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.abi import AbiType, encode, parse_type
-from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.abi import AbiType, encode, parse_type
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import WORD_BYTES, to_address
 
 DELIMITERS = ",)]"

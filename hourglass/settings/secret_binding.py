@@ -6,7 +6,7 @@ from pydantic import Field, field_validator
 
 from hourglass.secrets.files import HEADER_NAME
 from hourglass.settings.types import StrictModel
-from hourglass.workflow.declarations import is_host
+from hourglass.workflow.handler.declarations import is_host
 
 CREDENTIAL_HEADERS = ("Authorization", "X-API-Key", "API-Key", "X-Goog-API-Key", "X-Auth-Token")
 PARAMETER_NAME = re.compile(r"[A-Za-z0-9_.~-]{1,64}")

@@ -33,8 +33,10 @@ from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.workflow.authoring.triggers import always
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,
@@ -48,9 +50,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import always
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 WEIGHTS = (10, 20, 30, 40, 50)
 """The stakes of the operators of `SET`, in index order."""

@@ -11,12 +11,12 @@ from typing import Any
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer, ReportedResult
 from hourglass.testing.fakes.chain.forwarder_rules import build_forwarder
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.workflow.actions import ACTION
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, to_address
-from hourglass.workflow.series import sends_calls
+from hourglass.workflow.streams.actions import ACTION
+from hourglass.workflow.streams.series import sends_calls
 
 logger = logging.getLogger(__name__)
 MAX_NOTED_ERRORS = 5

@@ -22,8 +22,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from hourglass.workflow.abi_json import read_declarations
-from hourglass.workflow.abi_signatures import (
+from hourglass.workflow.encoding.abi_json import read_declarations
+from hourglass.workflow.encoding.abi_signatures import (
     SELECTOR_BYTES,
     EventSignature,
     FunctionSignature,
@@ -31,8 +31,8 @@ from hourglass.workflow.abi_signatures import (
     parse_event_signature,
     parse_function_signature,
 )
-from hourglass.workflow.calls import Contract
-from hourglass.workflow.chain_reads import ContractError, Transaction, to_slot
+from hourglass.workflow.encoding.calls import Contract
+from hourglass.workflow.handler.chain_reads import ContractError, Transaction, to_slot
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, to_address
 
 ContractSpec = int | Mapping[Any, Any] | Callable[[int], int | Mapping[Any, Any]]

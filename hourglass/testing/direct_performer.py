@@ -15,11 +15,14 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.chain_reads import SeenEvent, pack_event
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_encoding import (
+    decode_filtered_condition,
+    encode_filtered_condition,
+)
+from hourglass.workflow.handler.chain_reads import SeenEvent, pack_event
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import decode_filtered_condition, encode_filtered_condition
 
 T = TypeVar("T")
 

@@ -10,8 +10,8 @@ from agent.handlers import Handlers, Invocation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
+from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.identifiers import Address, StakeWeight
-from hourglass.workflow.trigger_conditions import Condition
 
 T = TypeVar("T")
 Listener = Callable[[str, Invocation, HandlerError | None], None]

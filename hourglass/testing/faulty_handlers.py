@@ -8,10 +8,10 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Any
 
-from hourglass.workflow.authored_phase import Handler, Phase
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.calls import Call
-from hourglass.workflow.context import Context
+from hourglass.workflow.authoring.authored_phase import Handler, Phase
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.encoding.calls import Call
+from hourglass.workflow.handler.context import Context
 
 
 def make_faulty(workflow: Workflow) -> Workflow:

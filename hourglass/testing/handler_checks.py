@@ -9,13 +9,13 @@ from agent.read_limits import ReadBudget
 from hourglass.certificate.slots import ContractKind
 from hourglass.testing.mock_chains import StubChains
 from hourglass.testing.stub_chain import StubChain
-from hourglass.workflow.authored_phase import Handler, Phase
-from hourglass.workflow.context import Context, EarlyStop
+from hourglass.workflow.authoring.authored_phase import Handler, Phase
 from hourglass.workflow.definition import MAX_RESULT_BYTES, PhaseDefinition
+from hourglass.workflow.handler.context import Context, EarlyStop
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.observation_limits import observation_limit
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickSchedule, TickValue, tick_schedule_of
+from hourglass.workflow.streams.observation_limits import observation_limit
+from hourglass.workflow.streams.series import TickSchedule, TickValue, tick_schedule_of
 
 OPERATORS = 1
 """A large observation's limit shrinks as an operator set grows. A unit test has no set, so it gets the highest one."""

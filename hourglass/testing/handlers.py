@@ -12,13 +12,13 @@ from hourglass.testing.handler_checks import check_reduced_size, run_checked
 from hourglass.testing.mock_chains import ChainSpecs, StubChains, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.testing.stub_chain import StubChain, mock_block_hash
-from hourglass.workflow import abi_signatures
-from hourglass.workflow.alarms import Found, is_alarm
-from hourglass.workflow.authored_phase import CheckedContext, Phase
-from hourglass.workflow.calls import Contract
-from hourglass.workflow.chain_reads import ChainReader, SeenEvent
-from hourglass.workflow.context import Context
-from hourglass.workflow.http_access import HttpSession
+from hourglass.workflow.authoring.authored_phase import CheckedContext, Phase
+from hourglass.workflow.encoding import abi_signatures
+from hourglass.workflow.encoding.calls import Contract
+from hourglass.workflow.encoding.value_codecs import Struct, payload_bytes
+from hourglass.workflow.handler.chain_reads import ChainReader, SeenEvent
+from hourglass.workflow.handler.context import Context
+from hourglass.workflow.handler.http_access import HttpSession
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -30,10 +30,10 @@ from hourglass.workflow.identifiers import (
     Tick,
     to_address,
 )
-from hourglass.workflow.keyed.observations import KEYED
-from hourglass.workflow.reducers import Weighed, stake_weighted_median
+from hourglass.workflow.reducers.basic import Weighed, stake_weighted_median
 from hourglass.workflow.starting_event import EventPosition, StartingEvent, encode_full_event_payload
-from hourglass.workflow.value_codecs import Struct, payload_bytes
+from hourglass.workflow.streams.alarms import Found, is_alarm
+from hourglass.workflow.streams.keyed.observations import KEYED
 
 
 def context_for(

@@ -22,7 +22,7 @@ from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 POLL_S = 0.01

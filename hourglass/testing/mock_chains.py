@@ -11,9 +11,9 @@ from hourglass.testing.contract_answers import MockContracts, StubContract, buil
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mock_state import MockStateReads, mock_account
 from hourglass.testing.stub_chain import StubChain
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError
+from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, alternatives, matches_topics
+from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, ContractError
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
-from hourglass.workflow.log_filters import Emitters, TopicFilter, alternatives, matches_topics
 
 ChainSpecs = Mapping[int, MockContracts]
 """The mock contracts of each chain, by chain ID."""

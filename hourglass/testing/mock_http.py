@@ -15,7 +15,7 @@ from agent.egress.secrets import BoundSecret
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.settings.secret_binding import CREDENTIAL_HEADERS, SecretBinding
-from hourglass.workflow.permissions import Permissions
+from hourglass.workflow.handler.permissions import Permissions
 
 MockHttp = (
     Callable[[httpx.Request], httpx.Response]

@@ -65,14 +65,16 @@ from hourglass.testing.mock_chains import ChainSpecs, MockChain, build_mock_chai
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.phase_waits import parse_status, wait_for_status
-from hourglass.workflow import abi_signatures
-from hourglass.workflow.alarms import Found
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.calls import Contract
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.trigger_encoding import decode as decode_condition
+from hourglass.workflow.conditions.trigger_rules import build_trigger_data
 from hourglass.workflow.definition import PhaseDefinition, is_stream_metadata
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
+from hourglass.workflow.encoding import abi_signatures
+from hourglass.workflow.encoding.calls import Contract
+from hourglass.workflow.encoding.value_codecs import INT, Struct, encode_by_runtime_type, payload_bytes
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -84,20 +86,18 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
     to_address,
 )
-from hourglass.workflow.keyed.observations import KEYED
-from hourglass.workflow.keyed.tree import MerkleRoot
-from hourglass.workflow.schedules import Overlap, Schedule
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.schedules.terms import Overlap, Schedule
 from hourglass.workflow.starting_event import (
     AwaitedResult,
     StartingEvent,
     encode_event_payload,
     encode_result_log_data,
 )
-from hourglass.workflow.streams import Latest, StreamValue
-from hourglass.workflow.trigger_encoding import decode as decode_condition
-from hourglass.workflow.trigger_rules import build_trigger_data
-from hourglass.workflow.value_codecs import INT, Struct, encode_by_runtime_type, payload_bytes
+from hourglass.workflow.streams.alarms import Found
+from hourglass.workflow.streams.keyed.observations import KEYED
+from hourglass.workflow.streams.keyed.tree import MerkleRoot
+from hourglass.workflow.streams.latest import Latest, StreamValue
+from hourglass.workflow.streams.series import tick_schedule_of
 from messages.subjects import PHASES, RESPONSES, VERB_OF
 from messages.types import Proposal, Refusal, TickCertificate
 from messages.wire import Message, decode

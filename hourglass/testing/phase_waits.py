@@ -4,7 +4,7 @@ import asyncio
 
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.memory_nodes import POLL_S
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus, status_at
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 FINAL_STATUSES = (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED)

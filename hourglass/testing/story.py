@@ -23,11 +23,11 @@ from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.development_chain import PUBLISH_S
-from hourglass.workflow.abi import AbiType, parse_type
-from hourglass.workflow.abi_signatures import FunctionLike
-from hourglass.workflow.abi_signatures import parse_function_signature as parsed
-from hourglass.workflow.calls import Call, Contract
-from hourglass.workflow.chain_reads import ContractError
+from hourglass.workflow.encoding.abi import AbiType, parse_type
+from hourglass.workflow.encoding.abi_signatures import FunctionLike
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature as parsed
+from hourglass.workflow.encoding.calls import Call, Contract
+from hourglass.workflow.handler.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
 POLL_S = 0.1

@@ -12,10 +12,10 @@ from agent.read_limits import (
 from hourglass.common.keccak import keccak
 from hourglass.testing.contract_answers import StubContract
 from hourglass.testing.fakes.chain.mock_state import find_mock_transaction, mock_account
-from hourglass.workflow.block_header import BlockHeader
-from hourglass.workflow.chain_reads import CallResult, ContractError, SeenEvent, Transaction
+from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, alternatives, matches_topics
+from hourglass.workflow.handler.block_header import BlockHeader
+from hourglass.workflow.handler.chain_reads import CallResult, ContractError, SeenEvent, Transaction
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
-from hourglass.workflow.log_filters import Emitters, TopicFilter, alternatives, matches_topics
 
 BLOCK_S = 12
 

@@ -10,7 +10,7 @@ from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript
 from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.workflow.abi import encode as abi_encode
+from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, OperatorSetId
 
 MAILBOX = "TaskMailbox"

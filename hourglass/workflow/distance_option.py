@@ -5,9 +5,9 @@ from fractions import Fraction
 from typing import Any, TypeAlias
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.encoding.value_codecs import fits_int256
 from hourglass.workflow.identifiers import BasisPoints
 from hourglass.workflow.phase_arguments import BASIS_POINTS_PER_PERCENT, PERCENT
-from hourglass.workflow.value_codecs import fits_int256
 
 DistanceOption: TypeAlias = str | int | Decimal | tuple[str, int | Decimal]
 MAX_EXPONENT = 77

@@ -12,9 +12,9 @@ from typing import Any
 
 from hourglass.common.amounts import parse_with_unit
 from hourglass.errors import DefinitionError
-from hourglass.workflow.calls import chain_of
 from hourglass.workflow.definition import MAX_CONFIRMATIONS, MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.durations import parse_duration
+from hourglass.workflow.encoding.calls import chain_of
 from hourglass.workflow.identifiers import Address, BasisPoints, to_address
 
 PERCENT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*%\s*")

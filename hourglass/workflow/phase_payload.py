@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 

@@ -15,10 +15,10 @@ import re
 from dataclasses import replace
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import DEFAULT_REDUCER
+from hourglass.workflow.streams.series import DEFAULT_REDUCER
 from hourglass.workflow.validation import MAX_METADATA_BYTES
 
 DIGEST_BYTES = 32

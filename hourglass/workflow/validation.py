@@ -7,6 +7,7 @@ report the same error first.
 from collections.abc import Callable
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.conditions.trigger_encoding import decode as decode_trigger
 from hourglass.workflow.definition import (
     MAX_PHASES,
     PhaseDefinition,
@@ -14,8 +15,7 @@ from hourglass.workflow.definition import (
     WorkflowDefinition,
 )
 from hourglass.workflow.phases import PLANS, PhaseType
-from hourglass.workflow.series import MAX_TICKS, decode_continuous_metadata
-from hourglass.workflow.trigger_encoding import decode as decode_trigger
+from hourglass.workflow.streams.series import MAX_TICKS, decode_continuous_metadata
 
 MAX_NAME_BYTES = 64
 MAX_METADATA_BYTES = 1_024

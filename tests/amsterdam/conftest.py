@@ -21,7 +21,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ONE_PHASE, SET, THIRD_PARTY
 from hourglass.testing.deployment import Deployment, OperatorRegistration, deploy_local
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import (
     Address,
     ExecutionId,

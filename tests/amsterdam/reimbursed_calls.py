@@ -24,14 +24,14 @@ from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.extensions.schedules.contracts.renewals import Renewals
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ROUND_0, SET, build_phase_definition
 from hourglass.testing.deployment import republish_operator_table
-from hourglass.workflow import abi
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamFormat, StreamValue
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 RESULT = bytes(31) + b"\x01"
 """Mostly zero bytes, because cheap calldata favours the sender."""

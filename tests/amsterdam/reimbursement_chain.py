@@ -25,7 +25,7 @@ from hourglass.chain.view_calls import parse_hex_bytes
 from hourglass.devtools.bench.template_service import TemplateService, open_template_service
 from hourglass.testing.chain_under_test import FIRST, KEYS, ROUND_0
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, ExecutionId, MessageHash, Tick, WorkflowId
 
 GWEI, ETHER = 10**9, 10**18

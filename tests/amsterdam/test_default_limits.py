@@ -47,7 +47,7 @@ from hourglass.testing.chain_under_test import (
 from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 

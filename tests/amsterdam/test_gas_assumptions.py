@@ -25,7 +25,7 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.testing.deployment import Deployment, deploy_local
 from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]

@@ -19,7 +19,7 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.testing.deployment import DEPLOY_GAS, LOCAL_AVS, SETUP_GAS, DeploymentScript
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import PhaseStarted, WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import PhaseStarted, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]

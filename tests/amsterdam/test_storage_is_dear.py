@@ -22,7 +22,7 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition, operator_registrations
 from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Severity
+from hourglass.workflow.review.definition_warnings import Severity
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 

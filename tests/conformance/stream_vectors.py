@@ -18,11 +18,11 @@ from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.common.keccak import keccak
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, PhaseIndex, Round, Tick
-from hourglass.workflow.keyed.keys import key_id
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.keys import key_id
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 SOURCE = StreamSource(
     samples.CHAIN_ID, samples.MACHINE, Address(b"\xcc" * 20), "perps", PhaseIndex(0), b"spot", samples.SET

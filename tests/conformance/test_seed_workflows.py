@@ -7,15 +7,19 @@ from eth_abi.abi import encode
 from vectors import load, raw
 
 from hourglass.certificate.digests import PHASE_DEFINITION_ABI, phase_definition_tuple
-from hourglass.workflow.abi import encode as encode_value
+from hourglass.workflow.authoring.triggers import price_above
+from hourglass.workflow.conditions.trigger_conditions import TriggerConditionType
+from hourglass.workflow.conditions.trigger_encoding import decode as decode_condition
+from hourglass.workflow.conditions.trigger_encoding import encode as encode_condition
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.encoding.abi import encode as encode_value
 from hourglass.workflow.identifiers import BasisPoints, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import ContinuousPlan, decode_continuous_metadata, encode_continuous_metadata
-from hourglass.workflow.trigger_conditions import TriggerConditionType
-from hourglass.workflow.trigger_encoding import decode as decode_condition
-from hourglass.workflow.trigger_encoding import encode as encode_condition
-from hourglass.workflow.triggers import price_above
+from hourglass.workflow.streams.series import (
+    ContinuousPlan,
+    decode_continuous_metadata,
+    encode_continuous_metadata,
+)
 
 VECTORS = load("seed_workflow_encodings")
 PHASES: list[dict[str, Any]] = VECTORS["phases"]

@@ -19,7 +19,7 @@ from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId
 
 PRICES = (500_140, 500_120, 500_155, 500_090, 500_160)

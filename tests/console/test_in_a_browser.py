@@ -16,7 +16,7 @@ from hourglass import TaskContext, Workflow
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.network import memory_network
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 
 pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 

@@ -15,7 +15,7 @@ from containers.hosts import AGGREGATORS, OPERATORS, SERVERS, Hosts
 from network_driver import NetworkDriver
 
 from hourglass.bus.topology import MONITOR_PORT
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
 pytestmark = [pytest.mark.containers, pytest.mark.timeout(600)]

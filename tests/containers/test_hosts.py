@@ -13,7 +13,7 @@ from containers.hosts import AGGREGATORS, AT_THE_SITE, OPERATORS, SERVED, SERVER
 from containers.links import slow_link
 from network_driver import NetworkDriver
 
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
 pytestmark = [pytest.mark.containers, pytest.mark.timeout(900)]

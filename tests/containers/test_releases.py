@@ -25,8 +25,8 @@ from waiting import eventually
 from hourglass.client import Client
 from hourglass.client.execution import Execution
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow import abi
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.encoding import abi
 
 pytestmark = [pytest.mark.containers, pytest.mark.timeout(900)]
 

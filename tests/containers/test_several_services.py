@@ -27,7 +27,7 @@ from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.testing.remote_network import chown_recursively
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from messages.node_permissions import StreamRights, agent_access, aggregator_access
 from messages.subjects import agent_consumer_name, aggregator_consumer_name

@@ -10,8 +10,8 @@ from containers.hosts import AGGREGATORS, OPERATORS, Hosts
 from containers.workflows.watch import OVER
 from network_driver import NetworkDriver
 
-from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.series import decode_series
+from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.streams.series import decode_series
 
 pytestmark = [pytest.mark.containers, pytest.mark.timeout(700)]
 

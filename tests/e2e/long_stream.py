@@ -33,7 +33,7 @@ from hourglass.extensions.delivery.contracts.stream_feed import build_update_cal
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
 from hourglass.testing.nats_server import free_port
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 WORKFLOW = """\

@@ -19,7 +19,7 @@ from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
 EXECUTION_TIMEOUT_S = 60.0

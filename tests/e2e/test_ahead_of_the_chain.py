@@ -15,8 +15,8 @@ from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
 pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module")]

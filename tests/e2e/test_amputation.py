@@ -31,7 +31,7 @@ from hourglass.testing.local_network import (
     start_local,
 )
 from hourglass.testing.node_processes import STOP_TIMEOUT_S
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.phases import PhaseType
 
 ROOT = Path(__file__).parents[2]

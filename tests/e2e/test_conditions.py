@@ -6,7 +6,7 @@ from local_network_driver import WORKFLOWS, Start
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

@@ -23,9 +23,9 @@ from hourglass.settings.loading import load_settings
 from hourglass.testing.deployment import republish_operator_table
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.local_network import LocalNode
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Round, Tick
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import subject_of
 from messages.wire import encode
 

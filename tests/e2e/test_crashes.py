@@ -7,7 +7,7 @@ import pytest
 from local_network_driver import Start, Witnessing
 
 from hourglass.testing.node_processes import NodeProcess
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

@@ -11,7 +11,7 @@ from system_tools import MMDEBSTRAP, require
 from systemd_machine import QUICKSTART, Machine, as_root, booted
 from systemd_operator import SPEC, operator_on
 
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = "python3-venv,systemd,ca-certificates"

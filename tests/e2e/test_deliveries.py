@@ -27,8 +27,8 @@ from hourglass.monitoring.status_client import build_request, fetch_records
 from hourglass.project.workflow_files import load_workflow
 from hourglass.runtime.http_fetch import fetch
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 pytestmark = pytest.mark.network

@@ -8,7 +8,7 @@ from local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
 
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 
 pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module")]
 

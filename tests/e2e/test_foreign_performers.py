@@ -19,7 +19,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.task_mailbox import TaskTerms, create_task
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BasisPoints, ExecutionId, OperatorSetId
 
 pytestmark = pytest.mark.network

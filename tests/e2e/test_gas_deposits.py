@@ -26,7 +26,7 @@ from hourglass.extensions.delivery.contracts.stream_feed import read_feed
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 pytestmark = pytest.mark.network

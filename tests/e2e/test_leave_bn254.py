@@ -24,7 +24,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.errors import RevertedError
 from hourglass.testing.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
 from hourglass.testing.local_network import LocalNode, NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(300)]

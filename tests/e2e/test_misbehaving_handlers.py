@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from local_network_driver import Start
 
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

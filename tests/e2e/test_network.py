@@ -23,8 +23,8 @@ from hourglass.testing.deployment import OperatorSetRef
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.task_mailbox import TaskTerms, create_task
-from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.series import decode_series
+from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.streams.series import decode_series
 from messages.subjects import RESPONSES
 from messages.types import Attestation
 from messages.wire import decode

@@ -24,8 +24,8 @@ from hourglass.monitoring.status_client import fetch_status
 from hourglass.releases.bundle import Bundle
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 from messages.releases import ReleaseStatus, decode_release_state
 from messages.subjects import PHASES, agent_consumer_name

@@ -21,9 +21,9 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.task_mailbox import TaskTerms, create_task
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.series import decode_series
+from hourglass.workflow.streams.series import decode_series
 
 pytestmark = [
     pytest.mark.network,

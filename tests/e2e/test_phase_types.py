@@ -18,9 +18,9 @@ from hourglass.cli.local.demo import PRICES_CENTS
 from hourglass.cli.local.dev import EXAMPLES, FEED_SEED
 from hourglass.errors import RevertedError
 from hourglass.testing.price_feed import serve_prices
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
-from hourglass.workflow.series import decode_series
+from hourglass.workflow.streams.series import decode_series
 from messages.subjects import PHASES
 from messages.types import TickCertificate
 from messages.wire import decode

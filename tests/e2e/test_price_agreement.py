@@ -9,7 +9,7 @@ from local_network_driver import LocalNetworkDriver, Start
 
 from hourglass.cli.local.dev import EXAMPLES, FEED_SEED
 from hourglass.testing.price_feed import NOISE_CENTS, SERIES_CENTS, serve_prices
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 
 pytestmark = pytest.mark.network
 

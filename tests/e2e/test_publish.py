@@ -27,9 +27,9 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.stream_feed import read_feed
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow import abi
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]

@@ -8,9 +8,9 @@ import pytest
 from commands import run
 from local_network_driver import Start
 
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.encoding.value_codecs import INTS
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber
-from hourglass.workflow.value_codecs import INTS
 
 pytestmark = pytest.mark.network
 

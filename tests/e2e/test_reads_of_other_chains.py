@@ -11,8 +11,8 @@ from local_network_driver import LocalNetworkDriver
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.value_codecs import INTS
+from hourglass.workflow.encoding.value_codecs import INTS
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

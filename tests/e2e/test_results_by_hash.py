@@ -11,7 +11,7 @@ from eth_hash.auto import keccak
 from local_network_driver import Start
 
 from hourglass.cli.workflow.executing import last_result
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

@@ -25,14 +25,14 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules, Spendi
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.authoring.triggers import chain_event
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.occurrences import next_occurrence_after
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.occurrences import next_occurrence_after
+from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import StartingEvent
-from hourglass.workflow.trigger_conditions import ChainEvent
-from hourglass.workflow.triggers import chain_event
 
 pytestmark = pytest.mark.network
 

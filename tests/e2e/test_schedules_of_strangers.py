@@ -25,13 +25,13 @@ from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.authoring.triggers import chain_event
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import StartingEvent
-from hourglass.workflow.trigger_conditions import ChainEvent
-from hourglass.workflow.triggers import chain_event
 
 pytestmark = pytest.mark.network
 

@@ -15,7 +15,7 @@ from hourglass.monitoring.probe import check_node
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

@@ -40,8 +40,8 @@ from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.second_chain import SecondChain
 from hourglass.workflow.definition import UNTIL_FINALIZED
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 from messages.subjects import RESPONSES, subject_of
 from messages.types import Refusal, ReportRequest

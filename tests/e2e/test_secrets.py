@@ -23,7 +23,7 @@ from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.monitoring.probe import check_node
 from hourglass.testing.node_processes import NodeProcess
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

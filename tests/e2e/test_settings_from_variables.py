@@ -16,7 +16,7 @@ from hourglass.project.contract_addresses import CHAIN
 from hourglass.settings.variables import PREFIX, variable_name
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

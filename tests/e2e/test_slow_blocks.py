@@ -25,9 +25,9 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.testing.story import LocalChain
-from hourglass.workflow.alarms import decode_found
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.streams.alarms import decode_found
 
 pytestmark = pytest.mark.network
 

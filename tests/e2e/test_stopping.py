@@ -9,9 +9,9 @@ from local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.bus.nats import NatsBus
 from hourglass.monitoring.probe import check_node
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.series import decode_series
+from hourglass.workflow.streams.series import decode_series
 from messages.subjects import PHASES
 from messages.wire import decode
 

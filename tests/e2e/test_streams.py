@@ -19,10 +19,10 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client import Client, Streamed
 from hourglass.extensions.delivery.contracts.stream_feed import read_feed
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow.aggregator_order import submission_order
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.aggregator_order import submission_order
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.streams import FINAL_MARGIN_S
+from hourglass.workflow.streams.latest import FINAL_MARGIN_S
 
 pytestmark = pytest.mark.network
 

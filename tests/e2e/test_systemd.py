@@ -25,7 +25,7 @@ from agent.self_check.missed_phases import MAX_CONSECUTIVE_MISSES
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.monitoring.readiness import CACHE_TTL_S
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
 pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]

@@ -8,7 +8,7 @@ from local_network_driver import Start
 from trace_collector import Told, collecting
 
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network
 

@@ -24,11 +24,11 @@ from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.authoring.triggers import chain_event
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import PHASE_COMPLETED_TOPIC, StartingEvent, origin_topics
-from hourglass.workflow.triggers import chain_event
 from messages.subjects import RESPONSES
 from messages.types import Refusal
 from messages.wire import decode

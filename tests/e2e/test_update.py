@@ -30,8 +30,8 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.runtime.process_group import child_process_group
 from hourglass.testing.nats_server import find_nats_server
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 from messages.subjects import RESPONSES
 from messages.types import Attestation

@@ -15,7 +15,11 @@ from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, G1Point, G2Point
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.errors import PointError
-from hourglass.workflow import abi
+from hourglass.workflow.conditions.trigger_conditions import TriggerConditionType, TriggerError
+from hourglass.workflow.conditions.trigger_encoding import decode as decode_trigger
+from hourglass.workflow.conditions.trigger_encoding import encode as encode_trigger
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.value_codecs import VALUE_TYPES
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -28,17 +32,13 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phase_payload import PhasePayload
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import (
+from hourglass.workflow.streams.series import (
     Series,
     decode_continuous_metadata,
     decode_series,
     encode_continuous_metadata,
     encode_series,
 )
-from hourglass.workflow.trigger_conditions import TriggerConditionType, TriggerError
-from hourglass.workflow.trigger_encoding import decode as decode_trigger
-from hourglass.workflow.trigger_encoding import encode as encode_trigger
-from hourglass.workflow.value_codecs import VALUE_TYPES
 
 MESSAGE = MessageHash(bytes(range(32)))
 STAKE = [(StakeWeight(5),)]

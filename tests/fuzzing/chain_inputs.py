@@ -32,7 +32,12 @@ from hourglass.chain.transactions.simulation import simulate
 from hourglass.errors import ChainError
 from hourglass.testing.fakes.chain.logs import raw_event
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import PhaseCompleted, PhaseFailed, WorkflowEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import (
+    PhaseCompleted,
+    PhaseFailed,
+    WorkflowEvent,
+    WorkflowExecutionStarted,
+)
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex, Round, TxHash, WorkflowId
 
 MACHINE, MAILBOX = load_contract("WorkflowStateMachine"), load_contract("TaskMailbox")

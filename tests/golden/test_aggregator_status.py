@@ -29,7 +29,7 @@ from hourglass.certificate.ecdsa import sign_digest
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.streams.series import TickValue
 from messages.types import Observation
 
 PACE = TimingConfig(grace_s=0.0, recall_s=1.0)

@@ -9,7 +9,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.workflow.review import review_workflow
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import read_addresses, write_addresses
-from hourglass.workflow.definition_warnings import Severity
+from hourglass.workflow.review.definition_warnings import Severity
 
 __all__ = ["service"]
 

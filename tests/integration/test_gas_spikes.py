@@ -36,9 +36,9 @@ from hourglass.project.contract_addresses import read_addresses
 from hourglass.testing.chain_under_test import FIRST, THIRD_PARTY
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 service = test_shipped_settings.service
 

@@ -25,8 +25,8 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Faults, MemoryBus, MemoryHub
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import PhaseIndex
 
 KEYS = keys(6)

@@ -56,15 +56,15 @@ from hourglass.testing.chain_under_test import (
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.story import calldata
-from hourglass.workflow import abi
-from hourglass.workflow.actions import Action, encode_action
-from hourglass.workflow.alarms import Found, encode_found
-from hourglass.workflow.calls import Call
 from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Round, Tick
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.series import alarm_plan_of, sends_calls
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.actions import Action, encode_action
+from hourglass.workflow.streams.alarms import Found, encode_found
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
+from hourglass.workflow.streams.series import alarm_plan_of, sends_calls
 
 LAUNCH_GUIDE = "docs/developers/launch.md"
 NAME, ETHER, PRICE = "service", 10**18, 5_000

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from hourglass.devtools.bench.template_service import open_template_service
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 pytestmark = pytest.mark.processes
 

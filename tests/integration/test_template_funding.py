@@ -24,7 +24,7 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.status import is_deposit_low
 from hourglass.operations.review.forecast import Forecast, Service
 from hourglass.operations.review.funding_review import forecast_on_network
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 pytestmark = pytest.mark.processes
 

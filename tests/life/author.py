@@ -20,10 +20,10 @@ from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, SCHEDULES
+from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.release import with_release
-from hourglass.workflow.schedules import occurrences_per_day
-from hourglass.workflow.watching import is_watcher
+from hourglass.workflow.schedules.terms import occurrences_per_day
 from life import oracle
 from life.feed import GasDeposit
 from life.forwarder import ACTION_GAS

@@ -16,7 +16,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
-from hourglass.workflow.abi_signatures import parse_event_signature
+from hourglass.workflow.encoding.abi_signatures import parse_event_signature
 from hourglass.workflow.identifiers import Address, ChainId, to_address
 from life.launch import BLOCK_S, OPERATOR_SET, STALENESS_S
 

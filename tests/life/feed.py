@@ -13,8 +13,8 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import revert_error
-from hourglass.workflow import abi
-from hourglass.workflow.feed_updates import decode_price
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.streams.feed_updates import decode_price
 from life.launch import DAY, OPERATOR_SET, STALENESS_S
 
 UPDATE_GAS = 330_000

@@ -8,7 +8,7 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.operations.review.action_costs import CONSUMER_GAS
 from hourglass.testing.fakes.chain.rules import revert_error
-from hourglass.workflow.actions import decode_action
+from hourglass.workflow.streams.actions import decode_action
 from life.feed import Feed, encode_view
 from life.launch import OPERATOR_SET
 

@@ -8,10 +8,10 @@ from itertools import takewhile
 from math import inf
 
 from hourglass.testing.fakes.chain.schedule_state import TimedScheduleState
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.schedules import Overlap
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.schedules.terms import Overlap
+from hourglass.workflow.streams.series import tick_schedule_of
 from life import pay
 from life.chain import now
 from life.launch import BLOCK_S, HOUR, MINUTE

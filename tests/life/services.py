@@ -22,11 +22,11 @@ from hourglass.extensions.delivery.contracts.stream_feed import prices_in
 from hourglass.project.contract_addresses import placeholder_address
 from hourglass.testing.fakes.chain.at_cost.state import RESULT_GAS, START_GAS
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
-from hourglass.workflow import abi
-from hourglass.workflow.actions import decode_action
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.streams.actions import decode_action
 from life import oracle
 from life.author import ACCOUNT
 from life.chain import now

@@ -9,7 +9,7 @@ import pytest
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.extensions.services.health import ServiceState
-from hourglass.workflow.action_streams import RESTART_EVERY
+from hourglass.workflow.authoring.action_streams import RESTART_EVERY
 from hourglass.workflow.durations import whole_seconds
 from life.author import ACCOUNT
 from life.events import crash, reboot

@@ -610,7 +610,7 @@ MUTANTS = (
     Mutant(
         "watch: operators sign an action that they did not compute",
         "stake below the threshold gets any listed call made",
-        "hourglass/workflow/phase_tolerance.py",
+        "hourglass/workflow/streams/phase_tolerance.py",
         "    if not compares_own_observation(phase):",
         "    if sends_calls(phase) or not compares_own_observation(phase):",
         test=f"{WATCHES}::test_byzantine_stake_below_the_threshold_gets_no_other_action_signed",
@@ -618,7 +618,7 @@ MUTANTS = (
     Mutant(
         "watch: ticks read one block too early",
         "operators sign calls that an arbiter would not find in the tick's block",
-        "hourglass/workflow/tick_depth.py",
+        "hourglass/workflow/streams/tick_depth.py",
         "    time = due - read_delay_s(depth, block_s)",
         "    time = due - read_delay_s(depth + 1, block_s)",
         test=RELAYER,

@@ -49,11 +49,11 @@ from hourglass.testing.memory_settings import (
 )
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import round_leader
-from hourglass.workflow.alarms import is_alarm
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.execution.aggregator_order import round_leader
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import Address, ChainId, Round
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.alarms import is_alarm
+from hourglass.workflow.streams.latest import StreamValue
 from messages.subjects import PHASES, RESPONSES, subject_of
 from messages.types import TickCertificate, proposal_signing_digest
 from messages.wire import decode, encode

@@ -20,7 +20,7 @@ from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.network import ADMIN, MemoryNetwork, memory_network
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.starting_event import (
     PHASE_COMPLETED_TOPIC,

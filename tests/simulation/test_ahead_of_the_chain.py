@@ -15,8 +15,8 @@ from hourglass.devtools.simulator.simulate import SeedResult, run_scenario
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.workflow.events import PhaseCompleted, PhaseStarted, WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted, WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
 BLOCK_S = 12

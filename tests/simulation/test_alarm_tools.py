@@ -15,7 +15,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.network import memory_network
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 
 
 @on_virtual_time

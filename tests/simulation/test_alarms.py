@@ -30,7 +30,7 @@ from hourglass.records.stream_health import describe_problems, describe_state, f
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import round_at
+from hourglass.workflow.execution.aggregator_order import round_at
 from messages.subjects import subject_of
 from messages.types import Attestation, Refusal, SeriesProposal, TickCertificate, proposal_signing_digest
 from messages.wire import encode

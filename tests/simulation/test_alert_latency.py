@@ -11,7 +11,7 @@ from webhook_receiver import PATH, TOKEN, Pager
 
 from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass import Context, Workflow
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 STALLED, ABSENT, SILENT = "HourglassStreamStalled", "HourglassStreamOperatorAbsent", "HourglassOperatorSilent"
 FAULTY = account_of("operator-2").address

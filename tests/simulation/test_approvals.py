@@ -17,9 +17,9 @@ from hourglass.errors import RevertedError
 from hourglass.monitoring.status_client import fetch_approvals, send_approval
 from hourglass.records.approvals import approval_states, parse_approvals
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow import abi
-from hourglass.workflow.approval_encoding import ERC1271_SELECTOR
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.conditions.approval_encoding import ERC1271_SELECTOR
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 ALICE, BOB, MALLORY = (bytes([number]) * 32 for number in (1, 2, 3))

@@ -8,7 +8,7 @@ from waiting import eventually, on_virtual_time
 from hourglass import Context, Workflow, any_of, chain_event, contract
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from messages.subjects import RESPONSES
 from messages.types import Attestation

@@ -23,10 +23,10 @@ from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.chain.calls import Call
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.authoring.triggers import at_block
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import at_block
 from messages.types import PhaseRequest
 from messages.wire import decode
 

@@ -29,10 +29,10 @@ from hourglass.devtools.bench.distant_network import BLOCK_S, DistantNetwork
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.series import TickValue, decode_series, tick_schedule_of
-from hourglass.workflow.streams import StreamValue, decode_stream_result
+from hourglass.workflow.streams.latest import StreamValue, decode_stream_result
+from hourglass.workflow.streams.series import TickValue, decode_series, tick_schedule_of
 from messages.subjects import RESPONSES, subject_of
 from messages.types import Attestation, Proposal, SeriesProposal, TickCertificate, proposal_signing_digest
 from messages.wire import decode, encode

@@ -18,7 +18,7 @@ from hourglass import (
     result_above,
 )
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 VOTE_S = 3_600

@@ -36,7 +36,7 @@ from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.starting_event import UpstreamTrust
 
 ETHER = 10**18

@@ -9,7 +9,7 @@ from hourglass import Context, Workflow, delivered
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
 FEED, OTHER = Address(b"\xfe" * 20), "0x" + "0a" * 20

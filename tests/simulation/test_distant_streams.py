@@ -15,9 +15,9 @@ from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
-from hourglass.workflow.tick_clock import LEAD_S
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.handler.context import Context
+from hourglass.workflow.streams.tick_clock import LEAD_S
 from messages.retention import MIN_TTL_S
 from messages.subjects import PHASES, RESPONSES
 from messages.types import Observation

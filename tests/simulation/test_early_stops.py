@@ -9,7 +9,7 @@ from simulation.unequal_network import certified_ticks, unequal_network
 from hourglass import Context, EarlyStop, Workflow
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.streams.series import TickValue
 
 STAKES = [(2, 22, 22, 22, 32), (33, 12, 11, 11, 33)]
 

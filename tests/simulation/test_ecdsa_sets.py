@@ -11,7 +11,7 @@ from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTab
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.ticks import TickScope, has_quorum, tick_to_certificate, verify_tick_signatures
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
 from messages.types import TickCertificate
 

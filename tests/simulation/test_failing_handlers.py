@@ -10,7 +10,7 @@ from hourglass import Context, Workflow
 from hourglass.errors import HandlerError
 from hourglass.testing.failing_handlers import MAX_FAILURES
 from hourglass.testing.network import memory_network
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 COMMON: dict[str, Any] = {"operator_set": 1, "threshold": "66%", "timeout": 60}
 NEVER_S = 1e6

@@ -24,7 +24,7 @@ from hourglass import (
 )
 from hourglass.testing.fakes.bus import Faults
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 
 INTERVAL_S, UPDATES = 300, 12

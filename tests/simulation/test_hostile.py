@@ -13,7 +13,7 @@ from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.port import ExecutionView
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -24,7 +24,7 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.series import Series, TickValue
+from hourglass.workflow.streams.series import Series, TickValue
 from messages.subjects import STREAMS, subject_of
 from messages.types import Attestation, PhaseRequest, Proposal, Refusal, SeriesProposal, TickCertificate
 from messages.wire import Message, encode

@@ -22,9 +22,9 @@ from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.fakes.chain.table_facts import read_memory_table
-from hourglass.workflow import abi
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.schedules.terms import build_schedule
 
 RATE = StreamRate(1, 1, per_tick=5)
 REDUCERS = (

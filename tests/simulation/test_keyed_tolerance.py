@@ -24,7 +24,7 @@ from hourglass.testing.handlers import agreed, context_for
 from hourglass.testing.network import memory_network
 from hourglass.testing.node_files import new_account
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.decimals import scale_items
+from hourglass.workflow.streams.decimals import scale_items
 
 STAKES = {33: (33, 17, 17, 17, 16), 34: (34, 17, 16, 17, 16), 60: (60, 10, 10, 10, 10)}
 TRUE = {"ETH": 5_000, "BTC": 9}

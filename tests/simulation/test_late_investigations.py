@@ -7,7 +7,7 @@ import pytest
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.testing.network import memory_network
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 SUSPECT = "0x" + "7e" * 20

@@ -39,9 +39,9 @@ from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.testing.memory_settings import aggregator_settings
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.chain_reads import ContractError
+from hourglass.workflow.handler.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 
 ADMIN, FEED = account_of("admin"), Address(b"\xfe" * 20)
 LIMITS, STALENESS_S = SpendingLimits(2**63, 2**63), 12 * DAY_S + 13 * HOUR_S

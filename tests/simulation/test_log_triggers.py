@@ -14,7 +14,7 @@ from hourglass.extensions.services.runs import MAX_RUNS
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.handlers import logged
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.starting_event import decode_event_payload
 
 PLACED, BURST = "Placed(uint256 indexed)", 12

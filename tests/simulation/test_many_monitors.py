@@ -21,8 +21,8 @@ from hourglass.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import ExecutionId
 
 MONITORS, OPERATORS = 6, 2

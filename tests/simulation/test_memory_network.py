@@ -23,9 +23,9 @@ from hourglass.testing.fakes.bus import Faults
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.memory_nodes import FAST_TIMING_CONFIG
 from hourglass.testing.network import memory_network
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.events import LoggedEvent, PhaseStarted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.execution.events import LoggedEvent, PhaseStarted
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 
 HONEST = Workflow("sum")

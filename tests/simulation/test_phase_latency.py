@@ -10,8 +10,8 @@ from waiting import eventually, on_virtual_time
 from hourglass import Context, Workflow
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.testing.network import WEIGHTS
-from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber
 from messages.subjects import RESPONSES
 

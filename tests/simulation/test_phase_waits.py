@@ -6,7 +6,7 @@ from waiting import eventually, on_virtual_time
 from hourglass import Context, Workflow, delivered, result_above
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 
 FEED = "0x" + "0a" * 20
 desk = Workflow("desk")

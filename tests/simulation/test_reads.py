@@ -21,7 +21,7 @@ from hourglass import (
 from hourglass.testing.fakes.chain.ledger import GENESIS_TIME
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
-from hourglass.workflow.abi_signatures import parse_event_signature
+from hourglass.workflow.encoding.abi_signatures import parse_event_signature
 from hourglass.workflow.identifiers import Address
 
 TOKEN, ALICE, BOB = "0x" + "70" * 20, "0x" + "A1" * 20, "0x" + "b0" * 20

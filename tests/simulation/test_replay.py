@@ -23,11 +23,11 @@ from hourglass.replay.replaying import replay, replay_definition
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.abi_signatures import parse_event_signature
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.encoding.abi_signatures import parse_event_signature
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
 from messages.types import TickCertificate
 
 

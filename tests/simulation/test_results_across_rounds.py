@@ -11,9 +11,9 @@ from hourglass.devtools.simulator.plan import Plan, generate_stakes
 from hourglass.devtools.simulator.simulate import run_scenario
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Attempt, Digest, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation
 
 BLOCK_S = 12

@@ -13,7 +13,7 @@ from agent.slot_reader import SlotReader
 from hourglass import Context, Workflow
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import memory_network
-from hourglass.workflow.series import MAX_TICKS
+from hourglass.workflow.streams.series import MAX_TICKS
 
 workflow = Workflow("unanimous")
 

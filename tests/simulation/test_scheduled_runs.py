@@ -7,7 +7,7 @@ from waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.testing.network import memory_network
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 
 def service(release: asyncio.Event | None = None) -> Workflow:

@@ -7,8 +7,8 @@ from hourglass.devtools.simulator.network import AGGREGATOR_TIMING, BLOCK_S, Sim
 from hourglass.devtools.simulator.plan import Plan
 from hourglass.devtools.simulator.simulate import run_scenario, wait_until_ended
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseCompleted, PhaseStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.phases import PLANS
 

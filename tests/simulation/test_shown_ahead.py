@@ -15,9 +15,9 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import ADMIN, MemoryNetwork, memory_network
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 BLOCK_S = 12
 OF_EARLIER_RELEASE = 4

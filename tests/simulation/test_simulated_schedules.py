@@ -10,7 +10,7 @@ from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan, schedule_fau
 from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import EventScan
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 
 CALM = frozenset({FaultKind.SCHEDULES})
 BURST = 8

@@ -49,7 +49,7 @@ from hourglass.devtools.simulator.simulate import (
     wait_for_schedules,
     wait_until_ended,
 )
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
 SMALL = Plan(operators=4, aggregators=2, phases=4)

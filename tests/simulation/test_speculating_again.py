@@ -21,7 +21,7 @@ from hourglass.devtools.simulator.simulate import run_scenario
 from hourglass.devtools.simulator.workflows import ON_BN254, ON_ECDSA, noisy_observation, true_value
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.workflow.events import PhaseCompleted, PhaseStarted
+from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import ExecutionId
 from messages.types import PhaseRequest
 

@@ -17,7 +17,7 @@ from hourglass.extensions.schedules.contracts.restarts import _should_restart
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
 from hourglass.testing.network import memory_network
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 workflow = Workflow("stale")

@@ -20,7 +20,7 @@ from hourglass.testing.chain_under_test import (
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.history import History
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 BLOCKS, BLOCK_S = 16_000_000, 2

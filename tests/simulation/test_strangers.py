@@ -16,7 +16,7 @@ from hourglass.testing.fakes.chain.ledger import BASE_FEE_WEI, GAS_USED
 from hourglass.testing.memory_nodes import FAST_TIMING_CONFIG
 from hourglass.testing.network import memory_network
 from hourglass.testing.node_files import new_account
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 ECHO = Workflow("echo")
 ETHER = 10**18

@@ -25,10 +25,10 @@ from hourglass.project.workflow_files import load_file
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.workflow.alarms import decode_found
-from hourglass.workflow.events import LoggedEvent
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
+from hourglass.workflow.streams.alarms import decode_found
 
 STAKES = (40, 30, 30)
 """The first operator and either of the others are a quorum."""

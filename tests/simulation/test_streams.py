@@ -9,11 +9,11 @@ from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import NONE, Plan
 from hourglass.devtools.simulator.simulate import run_scenario, wait_until_ended
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.streams import Latest, decode_stream_result
+from hourglass.workflow.streams.latest import Latest, decode_stream_result
 
 pytestmark = pytest.mark.slow
 

@@ -53,14 +53,14 @@ from hourglass.testing.memory_settings import (
 from hourglass.testing.mock_http import mock_egress
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.abi_signatures import parse_event_signature
-from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.definition import is_stream_metadata
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.encoding.abi_signatures import parse_event_signature
+from hourglass.workflow.encoding.value_codecs import payload_bytes
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, OperatorSetId, PhaseIndex, to_address
+from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
-from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
-from hourglass.workflow.value_codecs import payload_bytes
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 AVS, THIEF = Address(b"\xbb" * 20), "0x" + "7e" * 20

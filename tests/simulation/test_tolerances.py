@@ -26,10 +26,10 @@ from hourglass.reasons import Reason
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.handlers import agreed, context_for, logged
 from hourglass.testing.network import MemoryNetwork, memory_network
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
-from hourglass.workflow.value_codecs import INT
 from messages.types import Attestation, Refusal
 
 TRUE, FALSE = 5_000, 1

@@ -14,7 +14,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import ADMIN, memory_network
 from hourglass.testing.node_files import new_account
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 

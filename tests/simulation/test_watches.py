@@ -23,7 +23,7 @@ from hourglass.extensions.delivery.contracts.feed_events import read_identity
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.records.progress import parse_progress
 from hourglass.testing.fakes.chain import forwarder_rules
-from hourglass.workflow.actions import Action, encode_action
+from hourglass.workflow.streams.actions import Action, encode_action
 from messages.types import Attestation, Refusal
 
 HEALTHY, ALWAYS = ("healthy",), range(2**32)

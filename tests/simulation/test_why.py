@@ -14,7 +14,7 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.records.explanation import Explanation
 from hourglass.testing.network import memory_network
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address
 
 NOT_YET = {

@@ -10,9 +10,9 @@ from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.node import SimulatedNode
 from hourglass.devtools.simulator.plan import NONE, Plan
 from hourglass.devtools.simulator.simulate import run_scenario, wait_until_ended
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.series import Series, decode_series
+from hourglass.workflow.streams.series import Series, decode_series
 
 TICKS = 8
 STANDS_STILL = -1e30

@@ -51,8 +51,8 @@ from hourglass.testing.memory_settings import (
 )
 from hourglass.testing.node_files import operator_keys
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, PhaseIndex
 
 BUS_ONE_WAY_S, RPC_S = 0.02, 0.04

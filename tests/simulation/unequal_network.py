@@ -18,7 +18,7 @@ from hourglass.testing.fakes.bus import Link
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.node_files import new_account, operator_keys
-from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, Round, Tick
 from messages.subjects import PHASES, RESPONSES, subject_of
 from messages.types import Observation, Proposal, TickCertificate, proposal_signing_digest

@@ -15,7 +15,7 @@ from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.metrics import GAUGE, define_metric
 from aggregator.work.base import Work
 from hourglass.chain.port import Chain
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
 
 PAYLOAD_BYTES = define_metric(

@@ -12,7 +12,7 @@ from hourglass import Context, TaskContext, Workflow
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing import memory_nodes
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from toy_extension.extension import PayloadSizes
 
 workflow = Workflow("shout")

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from hourglass.certificate.ecdsa import address_of
+from hourglass.workflow.authoring.triggers import chain_event
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, OperatorSetId, WorkflowId
-from hourglass.workflow.triggers import chain_event
 
 SECRETS = (b"\x31" * 32, b"\x32" * 32, b"\x33" * 32)
 SIGNERS = tuple(sorted(map(address_of, SECRETS)))

@@ -39,6 +39,19 @@ from hourglass.testing.chain_under_test import (
     WEIGHTS,
     build_phase_definition,
 )
+from hourglass.workflow.authoring.triggers import (
+    all_of,
+    always,
+    any_of,
+    approved_by,
+    at_block,
+    data_hash,
+    not_,
+    price_above,
+    result_above,
+)
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import (
     MAX_PAYLOAD_BYTES,
     MAX_RESULT_BYTES,
@@ -50,19 +63,6 @@ from hourglass.workflow.definition import (
 )
 from hourglass.workflow.identifiers import Address, BasisPoints, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import (
-    all_of,
-    always,
-    any_of,
-    approved_by,
-    at_block,
-    data_hash,
-    not_,
-    price_above,
-    result_above,
-)
 
 LONG_RESULTS = (MAX_STORED_RESULT_BYTES, MAX_RESULT_BYTES)
 MAX_PHASES_DRAWN = 6

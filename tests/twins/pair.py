@@ -27,7 +27,7 @@ from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_log
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
-from hourglass.workflow.events import WorkflowEvent
+from hourglass.workflow.execution.events import WorkflowEvent
 from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainId,

@@ -54,22 +54,7 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     build_submission,
 )
-from hourglass.workflow import abi
-from hourglass.workflow.definition import (
-    MAX_TRIGGER_DATA_BYTES,
-    WorkflowDefinition,
-)
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
-from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import (
-    Attempt,
-    ExecutionId,
-    PhaseIndex,
-    Round,
-    Tick,
-    WorkflowId,
-)
-from hourglass.workflow.trigger_conditions import (
+from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     AnyOf,
     ChainEvent,
@@ -78,7 +63,22 @@ from hourglass.workflow.trigger_conditions import (
     Not,
     PriceThreshold,
 )
-from hourglass.workflow.trigger_encoding import decode, encode_log
+from hourglass.workflow.conditions.trigger_encoding import decode, encode_log
+from hourglass.workflow.definition import (
+    MAX_TRIGGER_DATA_BYTES,
+    WorkflowDefinition,
+)
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.state import OPEN, ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import (
+    Attempt,
+    ExecutionId,
+    PhaseIndex,
+    Round,
+    Tick,
+    WorkflowId,
+)
 
 T = TypeVar("T")
 Work = Submit | Pull | TimeOut

@@ -8,7 +8,7 @@ from agent.performers.python import PythonPerformer
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.node_processes import startup_error
-from hourglass.workflow.value_codecs import BOOL, INTS
+from hourglass.workflow.encoding.value_codecs import BOOL, INTS
 
 
 @pytest.mark.processes

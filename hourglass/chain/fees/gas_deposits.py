@@ -7,8 +7,8 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.port import Block, Chain
-from hourglass.workflow.feed_updates import KEY_PREFIX_BYTES
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.feed_updates import KEY_PREFIX_BYTES
 
 CONTRACT = "GasDeposits"
 GAS_DEPOSITS = Address.parse("0xB37abaae7C1A471A014AB4D0d384e92553149b4d")

@@ -9,7 +9,7 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.vault_reader import VaultAccess
 from hourglass.common.keccak import keccak
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp
 
 DAY_S, HOUR_S = 86_400, 3_600

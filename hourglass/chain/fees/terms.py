@@ -6,7 +6,7 @@ from typing import Any
 from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.series import interval_of
+from hourglass.workflow.streams.series import interval_of
 
 MARGIN_GAS = 200_000
 """The gas for which the aggregators are paid as a group, for each result and at the base fee."""

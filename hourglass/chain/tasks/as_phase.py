@@ -10,8 +10,8 @@ from hourglass.chain.port import PhaseView
 from hourglass.chain.tasks.values import TaskCreated, TaskStatus, TaskView
 from hourglass.common.keccak import keccak
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,

@@ -26,7 +26,7 @@ from hourglass.chain.tasks.values import (
 )
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import decode_leniently
+from hourglass.workflow.encoding.abi import decode_leniently
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from hourglass.chain.tasks.values import TaskCreated, TaskEvent, TaskHash, TaskVerified
-from hourglass.workflow.events import MAX_REWIND_BLOCKS
-from hourglass.workflow.history import RewindError
+from hourglass.workflow.execution.events import MAX_REWIND_BLOCKS
+from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 

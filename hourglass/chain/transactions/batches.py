@@ -10,7 +10,7 @@ from hourglass.certificate.certificates import CACHED_OPERATOR_INFO, Certificate
 from hourglass.chain.calls import Batch, Call, Receipt, SubmitPhaseResult
 from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted
 
 MAX_BATCH_CALLS = 16
 """Maximum number of calls in one batch, which leaves about a million gas for each call."""

@@ -31,7 +31,7 @@ from hourglass.settings.loading import check_settings, load_settings, read_raw_s
 from hourglass.settings.raw_settings import RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS
+from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS
 
 HEADER = "# Written by `hourglass avs join`, which keeps your changes to the settings.\n"
 ACCOUNT_HEADER = (

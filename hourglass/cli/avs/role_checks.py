@@ -11,7 +11,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.roles import role_name
 from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import decode
+from hourglass.workflow.encoding.abi import decode
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId
 
 LIMITED_ROLES = frozenset({"pauser", "workflow-creator", "trigger-source", "guardian", "arbiter", "vetoer"})

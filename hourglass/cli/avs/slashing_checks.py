@@ -13,9 +13,9 @@ from hourglass.cli.doctor.results import CheckResult, fails, passes, warns
 from hourglass.extensions.delivery.contracts.receivers import accepts_results
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex
-from hourglass.workflow.phase_tolerance import has_tolerance, tolerance_of
-from hourglass.workflow.series import keyed_plan_of
-from hourglass.workflow.tolerance import Match
+from hourglass.workflow.reducers.tolerance import Match
+from hourglass.workflow.streams.phase_tolerance import has_tolerance, tolerance_of
+from hourglass.workflow.streams.series import keyed_plan_of
 
 SLASHING_ADVICE = "Add `slashing` to the AVS file, and run `hourglass avs apply`."
 

@@ -295,7 +295,7 @@ def parse_payload(text: str, option: str = "--input") -> bytes:
 
 def parse_keys(keys: Iterable[str]) -> Mapping[bytes, str]:
     """Return the keys that the user typed, by ID. Raises ConfigError."""
-    from hourglass.workflow.keyed.keys import parse_chosen_keys
+    from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 
     try:
         return parse_chosen_keys(keys)

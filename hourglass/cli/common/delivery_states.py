@@ -20,10 +20,10 @@ from hourglass.operations.project.call_names import CallNames, needs_names
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.definition import UNTIL_FINALIZED
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.series import sends_calls
+from hourglass.workflow.streams.series import sends_calls
 
 DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"

@@ -6,7 +6,7 @@ from rich.markup import escape
 
 from hourglass.cli.common.screen import err, parse_markup
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding
+from hourglass.workflow.review.definition_warnings import Finding
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
 

@@ -7,8 +7,8 @@ from hourglass.chain.codec import load_contract
 from hourglass.common.timestamps import format_timestamp
 from hourglass.extensions.delivery.contracts.guards import GuardState, read_guard
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
-from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+from hourglass.workflow.review.drawing.diagram import format_duration
 
 
 async def describe_policy(policy: TrustPolicy) -> dict[str, Any]:

@@ -20,7 +20,7 @@ from hourglass.extensions.schedules.contracts.status import (
 )
 from hourglass.extensions.schedules.contracts.status_reader import ScheduleReport
 from hourglass.reasons import Reason
-from hourglass.workflow.schedules import UNLIMITED_RUNS
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
 
 DATE_LENGTH = len("2026-12-31")
 

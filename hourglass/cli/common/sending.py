@@ -22,7 +22,7 @@ from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe.sender import SafeAccount, SafeSender
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding
+from hourglass.workflow.review.definition_warnings import Finding
 
 RERUN_SAFE_FUNCTIONS = frozenset(
     {

@@ -24,8 +24,8 @@ from hourglass.extensions.delivery.contracts.trust_policy import policy_of
 from hourglass.operations.feeds.consumers import check_call_permission, check_starter_balance
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.review.drawing.diagram import format_duration
 
 GUARDED_NAMES = {
     ConsumerKind.STREAM_FEED: "GuardedStreamFeed",

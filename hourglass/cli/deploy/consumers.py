@@ -11,8 +11,8 @@ from hourglass.operations.feeds.consumers import STARTER_GAS, ConsumerDeployer, 
 from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.decimals import decimals_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.settings.loading import load_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address
 
 STATE_MACHINE = "workflowStateMachine"

@@ -16,7 +16,7 @@ from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes
 from hourglass.cli.doctor.verifier_tables import grade_table
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 RECENT_BLOCKS = BlockSpan(2_000, 1_000)

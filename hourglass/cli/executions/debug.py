@@ -34,8 +34,8 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.node_logs import log_files, read_logs
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
-from hourglass.workflow.events import LoggedEvent
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
 
 DEFAULT_LIMIT = 10

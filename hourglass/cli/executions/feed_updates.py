@@ -26,9 +26,9 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.project.call_names import CallNames
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.workflow.actions import decode_action
-from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.actions import decode_action
+from hourglass.workflow.streams.feed_updates import NO_PRICE, TimedPrice, UpdateRule
 
 MAX_UPDATE_GAS = 5_000_000
 """The most gas that an update of several keys uses. Further keys go into another transaction."""

@@ -9,7 +9,7 @@ from hourglass.records.chain import CalldataSource, read_attempt, read_certifica
 from hourglass.records.event_log import EventLog
 from hourglass.records.participation_record import keep_earliest
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording, sanitize_for_recording
-from hourglass.workflow.events import LoggedEvent, WorkflowRegistered
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 
 

@@ -277,7 +277,7 @@ async def _list_executions(
     from hourglass.chain.execution_events import find_block_at_time
     from hourglass.records.executions import ExecutionFilter, list_executions, next_page
     from hourglass.records.read_position import ReadPosition, with_cursor
-    from hourglass.workflow.execution import ExecutionStatus
+    from hourglass.workflow.execution.state import ExecutionStatus
     from hourglass.workflow.identifiers import BlockNumber, WorkflowId
 
     workflow, since = filters.workflow, filters.since

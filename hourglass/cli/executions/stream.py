@@ -32,13 +32,13 @@ from hourglass.operations.streaming import chosen_keys, verified_proofs
 from hourglass.records.result_text import decode_for_display
 from hourglass.records.sources import Sources
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.actions import decode_action
-from hourglass.workflow.decimals import decimals_of, unscale
-from hourglass.workflow.feed_updates import UpdateRule
-from hourglass.workflow.keyed.tree import values_to_json
 from hourglass.workflow.phase_arguments import parse_threshold
-from hourglass.workflow.series import keyed_plan_of, sends_calls
-from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.streams.actions import decode_action
+from hourglass.workflow.streams.decimals import decimals_of, unscale
+from hourglass.workflow.streams.feed_updates import UpdateRule
+from hourglass.workflow.streams.keyed.tree import values_to_json
+from hourglass.workflow.streams.latest import StreamFormat
+from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
 
 POLL_INTERVAL_S = 0.1
 

@@ -41,7 +41,7 @@ from hourglass.operations.gas_reserves import (
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import parse_uint32_seconds
+from hourglass.workflow.schedules.terms import parse_uint32_seconds
 
 app = typer.Typer()
 

@@ -16,7 +16,7 @@ from hourglass.monitoring.status_client import fetch_records
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.operations.project.call_names import CallNames
 from hourglass.reasons import Reason
-from hourglass.workflow.calls import Call
+from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 FIRST_BLOCKS = 1_000

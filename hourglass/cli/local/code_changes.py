@@ -24,7 +24,7 @@ from hourglass.errors import HourglassError
 
 if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork, LocalNode
-    from hourglass.workflow.authoring import Workflow
+    from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.identifiers import Address
 
 POLL_INTERVAL_S = 0.25
@@ -153,7 +153,7 @@ class ReloadWatcher:
 
         Returns two flags: whether the network has all the required operator sets, and whether the consumers changed.
         """
-        from hourglass.workflow.code_review.rules import RULE_NAMES
+        from hourglass.workflow.review.code_review.rules import RULE_NAMES
 
         _, stdout, _ = await self._run_command("workflow", "validate", spec)
         report: dict[str, Any] = json.loads(stdout) if stdout else {"phases": [], "starts": 0}
@@ -295,7 +295,7 @@ def describe_reload(
 
 def _needs_restart(workflow: "Workflow") -> bool:
     """Return True if the workflow's executions only end with time."""
-    from hourglass.workflow.watching import is_watcher
+    from hourglass.workflow.execution.watching import is_watcher
 
     return (definition := workflow.compile()).has_only_streams and not is_watcher(definition)
 

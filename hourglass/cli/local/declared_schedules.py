@@ -20,7 +20,7 @@ from hourglass.operations.schedules.creating import (
     parse_limits,
     parse_sponsored_limits,
 )
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import Address
 
 if TYPE_CHECKING:

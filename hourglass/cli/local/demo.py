@@ -32,14 +32,14 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows
 from hourglass.testing.forked_nodes import preload
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.series import sends_calls
+from hourglass.workflow.streams.series import sends_calls
 
 if TYPE_CHECKING:
     from hourglass.operations.network_config import NetworkConfig
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
-    from hourglass.workflow.authoring import Workflow
+    from hourglass.workflow.authoring.workflow import Workflow
 
 PRICES_CENTS = tuple(499_500 + 120 * step for step in range(13))
 """The replayed price series, which rises past 5,000 dollars."""

@@ -12,8 +12,8 @@ from rich.text import Text
 
 from hourglass.reasons import Reason
 from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
-from hourglass.workflow.actions import ACTION
-from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.streams.actions import ACTION
 
 WIDTH = 100
 BAR_WIDTH = 20

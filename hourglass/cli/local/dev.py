@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from hourglass.operations.project.settings import ProjectConfig
     from hourglass.testing.deployment import OperatorSetRef
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
-    from hourglass.workflow.authoring import Workflow
-    from hourglass.workflow.permissions import Permissions
+    from hourglass.workflow.authoring.workflow import Workflow
+    from hourglass.workflow.handler.permissions import Permissions
 
 WEIGHTS = (400, 250, 150, 120, 80)
 """The operators' stake weights. The first three hold 80 %. The last operator, which is faulty in the demo, holds 8 %.
@@ -353,7 +353,7 @@ async def _create_schedules(
 def _describe_timing(every: str) -> str:
     """Describe in words when a schedule runs. `every` comes from the `every` column of `hourglass schedule list`."""
     from hourglass.records.verdict_text import format_duration
-    from hourglass.workflow.schedules import parse_uint32_seconds
+    from hourglass.workflow.schedules.terms import parse_uint32_seconds
 
     if every.startswith(("event of ", "result of ")):
         return f"with each {every}"

@@ -19,11 +19,11 @@ from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.call_names import CallNames
-from hourglass.workflow.actions import decode_calls
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
-from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowFailed
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.series import sends_calls
+from hourglass.workflow.streams.actions import decode_calls
+from hourglass.workflow.streams.series import sends_calls
 
 POLL_INTERVAL_S = 0.2
 """Soon enough for a reader. Polling as often as the nodes do would take a quarter of an idle network's CPU time."""

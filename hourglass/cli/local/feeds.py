@@ -12,7 +12,7 @@ from hourglass.operations.feeds.site import open_site
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.registration import register
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.release import release_of, with_release
 
 

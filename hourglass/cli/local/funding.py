@@ -13,7 +13,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.operations.review.forecast import Service
 from hourglass.operations.review.funding_review import forecast_on_network
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 
 
 async def fund_workflow(

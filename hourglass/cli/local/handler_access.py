@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from hourglass.errors import ConfigError
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.declarations import is_secret_name
-from hourglass.workflow.permissions import Permissions, overlap
+from hourglass.workflow.handler.declarations import is_secret_name
+from hourglass.workflow.handler.permissions import Permissions, overlap
 
 if TYPE_CHECKING:
     from hourglass.operations.project.dev_settings import DevConfig

@@ -3,7 +3,7 @@
 from contextlib import suppress
 from types import CodeType, FunctionType
 
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 
 PAYLOAD_NAMES = frozenset({"payload", "payload_as"})
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from hourglass.operations.project.call_names import CallNames
     from hourglass.operations.project.outlines import Outlines
     from hourglass.testing.local_network import LocalNetwork
-    from hourglass.workflow.authoring import Workflow
+    from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.identifiers import Address
 
 STORY_FILE = "story.py"

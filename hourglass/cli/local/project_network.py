@@ -28,7 +28,7 @@ from hourglass.testing.local_network import POLL_INTERVAL_S, LocalNetwork, start
 from hourglass.testing.mock_http import MockHttp
 from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.story import LocalChain
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.durations import whole_seconds
 
 

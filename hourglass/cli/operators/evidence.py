@@ -23,8 +23,8 @@ from hourglass.cli.operators.slashes import slashes
 from hourglass.common.timestamps import format_timestamp
 from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.execution.speculation import format_round
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.speculation import format_round
 
 app = typer.Typer()
 

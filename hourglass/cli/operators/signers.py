@@ -28,8 +28,6 @@ from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, de
 from hourglass.reasons import Reason
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.actions import Action, decode_action, decode_calls
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -38,6 +36,8 @@ from hourglass.workflow.identifiers import (
     OperatorSetId,
     TxHash,
 )
+from hourglass.workflow.streams.actions import Action, decode_action, decode_calls
+from hourglass.workflow.streams.decimals import decimals_of
 
 MAX_CALLDATA_DIGITS = 2**22
 

@@ -64,8 +64,8 @@ from hourglass.operations.schedules.sponsoring import (
 )
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.schedules.terms import build_schedule
 
 app = typer.Typer()
 

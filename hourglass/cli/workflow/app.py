@@ -175,7 +175,7 @@ async def register(
     from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
     from hourglass.operations.review.offline import offline_findings
     from hourglass.project.workflow_files import load_workflow
-    from hourglass.workflow.definition_warnings import Severity
+    from hourglass.workflow.review.definition_warnings import Severity
 
     # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
     network = context.network

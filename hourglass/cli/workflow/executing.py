@@ -18,7 +18,7 @@ from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer
 from hourglass.operations.starting import start
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 POLL_S = 0.1

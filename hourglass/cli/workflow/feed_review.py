@@ -8,9 +8,9 @@ from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind,
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.series import keyed_plan_of, sends_calls
+from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
 
 
 async def review_feed_kinds(

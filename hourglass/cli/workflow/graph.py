@@ -42,8 +42,8 @@ async def graph(
 ) -> None:
     """Draw a workflow: its phases with their settings, dependencies and fallbacks."""
     from hourglass.project.workflow_files import load_workflow
-    from hourglass.workflow.drawing.diagram import render_mermaid
-    from hourglass.workflow.drawing.svg import render_svg
+    from hourglass.workflow.review.drawing.diagram import render_mermaid
+    from hourglass.workflow.review.drawing.svg import render_svg
 
     if ":" in workflow or workflow.endswith(".py"):
         if context.explicit_file is not None:

@@ -51,20 +51,20 @@ from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
-from hourglass.workflow.drawing.diagram import HASH_ONLY
-from hourglass.workflow.identifiers import Address
-from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import sends_calls
-from hourglass.workflow.stake_tolerance import (
+from hourglass.workflow.authoring.stake_tolerance import (
     ManipulationMethod,
     StakeTolerance,
     describe_halting,
     stake_tolerance,
 )
-from hourglass.workflow.value_codecs import ValueType
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.encoding.value_codecs import ValueType
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.review.drawing.diagram import HASH_ONLY
+from hourglass.workflow.streams.series import sends_calls
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,9 +15,9 @@ from hourglass.operations.releases.readiness import read_agent_notes
 from hourglass.operations.review.network_checks import operator_sets_of
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, StakeWeight
 from hourglass.workflow.release import release_of
+from hourglass.workflow.review.definition_warnings import Finding, Severity
 from messages.releases import decode_release_state
 from messages.subjects import serves_definition
 

@@ -33,19 +33,24 @@ from hourglass.records.approvals import multisig_conditions, parse_approvals
 from hourglass.secrets.files import decode_text
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.approval_encoding import (
+from hourglass.workflow.conditions.approval_encoding import (
     APPROVAL_GAS,
     contract_approval,
     decode_contract_approval,
     normalize_signature,
 )
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent, DynamicCondition, MultiSig
+from hourglass.workflow.conditions.trigger_encoding import decode, encode_log
+from hourglass.workflow.conditions.trigger_rules import (
+    approvers,
+    build_trigger_data,
+    chain_events,
+    negated_approvers,
+)
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.definition_warnings import leaf_conditions
+from hourglass.workflow.encoding.value_codecs import INT, fits_int256
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
-from hourglass.workflow.trigger_conditions import ChainEvent, DynamicCondition, MultiSig
-from hourglass.workflow.trigger_encoding import decode, encode_log
-from hourglass.workflow.trigger_rules import approvers, build_trigger_data, chain_events, negated_approvers
-from hourglass.workflow.value_codecs import INT, fits_int256
+from hourglass.workflow.review.definition_warnings import leaf_conditions
 
 
 @dataclass(frozen=True, slots=True)

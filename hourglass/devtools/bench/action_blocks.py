@@ -25,9 +25,9 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, Tick
-from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.streams.series import TickSchedule, tick_schedule_of
 
 SLOT_S, POLL_S = 12, 0.05
 OPERATORS, ACTIONS, MAX_BLOCKS = 5, 6, 20

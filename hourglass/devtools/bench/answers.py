@@ -30,7 +30,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.cli.common.signals import GC_THRESHOLDS
 from hourglass.devtools.bench.certify import OperatorSetFixture, generate_operators
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,

@@ -18,7 +18,7 @@ from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.dev import SHUTDOWN_GRACE_S
-from hourglass.workflow.observation_limits import keys_that_fit
+from hourglass.workflow.streams.observation_limits import keys_that_fit
 
 app = typer.Typer()
 ACTION_COLUMNS = "gas per action", "gas with real nodes", "blocks from tick to effect"

@@ -11,7 +11,7 @@ from typing import Any
 from hourglass.chain.client import EvmChain
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
-from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
 SPECULATIVE_WORKFLOW, SEQUENTIAL_WORKFLOW = "together", "apart"

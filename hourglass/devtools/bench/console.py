@@ -21,9 +21,9 @@ from aggregator.sources.phases import PhaseSource
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.largest_execution import add_largest_execution
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
-from hourglass.workflow.history import History
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId
 
 REAL_EXECUTIONS = 30

@@ -13,7 +13,7 @@ from hourglass.extensions.delivery.contracts.port import DeliverResult, Delivery
 from hourglass.testing.deployment import DEPLOY_GAS, DeploymentScript
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, PhaseIndex, WorkflowId
 
 FIRST_PHASE = PhaseIndex(0)

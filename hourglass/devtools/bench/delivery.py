@@ -15,7 +15,7 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call, require_deliveries
 from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 WARM_UP = 2

@@ -35,8 +35,8 @@ from hourglass.testing.memory_settings import (
     operator_table_rows,
 )
 from hourglass.testing.node_files import new_account, operator_keys
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
 
 BLOCK_S = 12

@@ -23,7 +23,7 @@ from hourglass.devtools.bench.network import start_bench_network, wait_for_execu
 from hourglass.devtools.bench.phase import WARM_UP
 from hourglass.operations.payer import Payer
 from hourglass.testing.local_network import LocalNetwork
-from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from messages.subjects import PHASES
 from messages.types import PhaseRequest

@@ -27,7 +27,7 @@ from hourglass.testing.deployment import (
 )
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 
 
 async def measure(contracts: Path | None) -> list[dict[str, Any]]:

@@ -19,7 +19,7 @@ from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,

@@ -25,8 +25,8 @@ from hourglass.testing.deployment import DEPLOY_GAS, Deployment, DeploymentScrip
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, Attempt, ChainTime, Tick
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 TREE_KEYS, FURTHER_KEYS = 1_000, 10
 PRICE = 9_512_345_000_000

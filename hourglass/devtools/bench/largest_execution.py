@@ -21,7 +21,7 @@ from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import TIMEOUT_S, build_phase_definition
 from hourglass.workflow.definition import MAX_PHASES, WorkflowDefinition
-from hourglass.workflow.events import PhaseCompleted, PhaseStarted, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,

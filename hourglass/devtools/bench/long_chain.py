@@ -17,7 +17,7 @@ from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.memory_settings import aggregator_settings, memory_chain_settings
-from hourglass.workflow.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime, ExecutionId, PhaseIndex
 from messages.subjects import PHASES
 from messages.types import PhaseRequest

@@ -50,9 +50,9 @@ from hourglass.testing.memory_settings import (
 )
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.events import LoggedEvent, WorkflowCompleted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowCompleted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, WorkflowId
 
 BLOCK_S = 2

@@ -56,9 +56,9 @@ from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.local_network import temporary_folder
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 INTERVAL_S = 600
 TEMPLATE = "security-monitor"

@@ -23,10 +23,10 @@ from hourglass.devtools.bench.template_service import (
 )
 from hourglass.operations.review.monthly_costs import MONTH_DAYS, MONTH_S
 from hourglass.testing.story import LocalChain
-from hourglass.workflow.action_streams import OVERLAP_S
+from hourglass.workflow.authoring.action_streams import OVERLAP_S
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.series import sends_calls
+from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.streams.series import sends_calls
 
 MILLION, HOUR_S = 10**6, 3_600
 FEED_UPDATES_PER_DAY = 48

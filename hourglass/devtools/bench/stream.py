@@ -32,7 +32,7 @@ from hourglass.testing.local_network import LocalNetwork
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.keyed.keys import parse_chosen_keys
+from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 
 WORKFLOW = """\
 from hourglass import Context, Workflow, stake_weighted_median

@@ -10,9 +10,9 @@ from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.common.progress import update_progress
 from hourglass.devtools.bench.memory import Nodes, start_nodes
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.handler.context import Context
+from hourglass.workflow.streams.latest import StreamValue
 from messages.subjects import PHASES
 from messages.types import TickCertificate
 from messages.wire import decode

@@ -65,18 +65,18 @@ from hourglass.testing.deployment import (
 )
 from hourglass.testing.handlers import context_for
 from hourglass.testing.story import LocalChain
-from hourglass.workflow.action_streams import complete_value
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.chain_reads import ChainReader
+from hourglass.workflow.authoring.action_streams import complete_value
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.handler.chain_reads import ChainReader
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.series import TickSchedule, depth_of, sends_calls, tick_schedule_of
-from hourglass.workflow.streams import StreamFormat, StreamValue
-from hourglass.workflow.tick_depth import read_delay_s
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
+from hourglass.workflow.streams.series import TickSchedule, depth_of, sends_calls, tick_schedule_of
+from hourglass.workflow.streams.tick_depth import read_delay_s
 
 PROTOCOL_RECIPIENT = Address(b"\x7e" * 20)
 FEES = FeesConfig.model_validate(DEFAULT_FEES | {"protocol_recipient": str(PROTOCOL_RECIPIENT)})

@@ -23,11 +23,11 @@ from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import WorkflowId
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import StartingEvent
-from hourglass.workflow.trigger_conditions import ChainEvent
 
 INSURED_PAYLOAD = b"as agreed"
 MAX_INSURED_WEI = ETHER

@@ -14,7 +14,7 @@ from hourglass.devtools.simulator.plan import (
     generate_stakes,
 )
 from hourglass.testing.fakes.bus import Faults
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 
 MAX_DROP_RATE = 0.3
 MAX_DUPLICATE_RATE = 0.5

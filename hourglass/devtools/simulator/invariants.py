@@ -29,10 +29,10 @@ from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.report_rules import execution_number
 from hourglass.testing.fakes.chain.rules import ContractState
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation, Observation, TickCertificate
 from messages.wire import decode
 

@@ -17,7 +17,7 @@ from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 
 KEEPER_PROBABILITY = 0.3
 """The probability that a simulation without a fee vault has a keeper."""

@@ -102,7 +102,7 @@ from hourglass.testing.memory_settings import (
     memory_chain_settings,
     operator_table_rows,
 )
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import (
     Address,
     ChainId,

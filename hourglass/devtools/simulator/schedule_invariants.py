@@ -16,9 +16,9 @@ from hourglass.testing.fakes.chain.schedule_state import (
     StoredSchedule,
     TimedScheduleState,
 )
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.schedules import Overlap
+from hourglass.workflow.schedules.terms import Overlap
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
 
 TIMED_STARTS_LABEL = "executions started by schedules at certain times"

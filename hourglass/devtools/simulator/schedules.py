@@ -18,10 +18,10 @@ from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLi
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_rules import REIMBURSED_GAS
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
-from hourglass.workflow.schedules import Overlap, build_schedule
+from hourglass.workflow.schedules.terms import Overlap, build_schedule
 from hourglass.workflow.starting_event import StartingEvent
-from hourglass.workflow.trigger_conditions import ChainEvent
 
 EMITTER = Address(b"\xe7" * ADDRESS_BYTES)
 MOVED_TOPIC = keccak(b"Moved(uint256)")

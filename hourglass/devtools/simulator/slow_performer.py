@@ -9,8 +9,8 @@ from hourglass.devtools.simulator.node import SimulatedNode
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.trigger_conditions import Condition
 
 NOISE_BYTES = 8
 """Number of trailing bytes that are replaced in a nondeterministic result."""

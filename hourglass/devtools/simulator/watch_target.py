@@ -10,7 +10,7 @@ from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted
 from hourglass.testing.fakes.chain.rules import ContractModel, ContractState
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ChainTime
 
 TARGET, FORWARDER = Address(b"\xc4" * ADDRESS_BYTES), Address(b"\xc5" * ADDRESS_BYTES)

@@ -13,14 +13,14 @@ from typing import Any
 from hourglass.certificate.digests import definition_hash
 from hourglass.devtools.simulator.consumers import ACCEPTING_CONSUMER, CRE_RECEIVER, REVERTING_CONSUMER
 from hourglass.devtools.simulator.watch_target import CHECKER, FORWARDER, TARGET
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.calls import Call
-from hourglass.workflow.context import Context, EarlyStop, TaskContext
+from hourglass.workflow.authoring.triggers import delivered, found, price_above
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
+from hourglass.workflow.encoding.calls import Call
+from hourglass.workflow.handler.context import Context, EarlyStop, TaskContext
 from hourglass.workflow.identifiers import WORD_BYTES, Address
-from hourglass.workflow.reducers import stake_weighted_median
-from hourglass.workflow.series import Series
-from hourglass.workflow.triggers import delivered, found, price_above
+from hourglass.workflow.reducers.basic import stake_weighted_median
+from hourglass.workflow.streams.series import Series
 
 TIMEOUT_S = 60
 INTERVAL_S = 8

@@ -28,6 +28,7 @@ from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLi
 from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId
 from hourglass.workflow.starting_event import (
     AwaitedResult,
@@ -35,7 +36,6 @@ from hourglass.workflow.starting_event import (
     StartingEvent,
     encode_result_log_data,
 )
-from hourglass.workflow.trigger_conditions import ChainEvent
 
 EVENT_EMITTER = Address(b"\xe8" * ADDRESS_BYTES)
 """Address of the contract that emits the events for the event-triggered workflow."""

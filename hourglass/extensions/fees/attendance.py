@@ -21,7 +21,7 @@ from hourglass.extensions.fees.records import GROWING, FeeRecords, PoolRecord
 from hourglass.extensions.fees.signers import find_phase_participants
 from hourglass.extensions.fees.stream_record import StreamRecord
 from hourglass.reasons import RETRYABLE_RPC_REASONS
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 COUNTED_EVENTS = ("PhaseMissed", "PhaseSigned", "ResultPaid", "Recounted", "PoolSealed", "PoolPaid")

@@ -19,7 +19,7 @@ from hourglass.extensions.fees.jobs import VaultJobs
 from hourglass.extensions.fees.metrics import overdue_family
 from hourglass.extensions.fees.record_store import RecordStore
 from hourglass.extensions.fees.records import FeeRecords
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Tick
 
 

@@ -19,7 +19,7 @@ from hourglass.extensions.fees.recounts import RecountWork
 from hourglass.extensions.fees.refunds import LockRefundWork
 from hourglass.extensions.fees.tick_recorder import TickRecorder
 from hourglass.extensions.fees.vault_watch import VaultWatch
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ from hourglass.extensions.fees.tick_recorder import TickRecorder
 from hourglass.extensions.fees.vault_watch import Vault, VaultWatch
 from hourglass.extensions.fees.vault_work import VaultItem, VaultWork
 from hourglass.reasons import Reason
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     LoggedEvent,
     PhaseCompleted,
     PhaseTimedOut,
@@ -31,7 +31,7 @@ from hourglass.workflow.events import (
     WorkflowFailed,
 )
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.streams import decode_stream_result
+from hourglass.workflow.streams.latest import decode_stream_result
 
 LEAST_RECOUNT_GAS = 100_000
 """No recount needs less gas, so a smaller change is not even simulated."""

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from hourglass.chain.fees.recounts import MAX_RECOUNT_TICKS, Charge, SignedTick
-from hourglass.workflow.series import TickSchedule
-from hourglass.workflow.streams import RETAINED_TICKS, Latest
+from hourglass.workflow.streams.latest import RETAINED_TICKS, Latest
+from hourglass.workflow.streams.series import TickSchedule
 
 MAX_RESTARTS = (MAX_RECOUNT_TICKS - 1) // 2
 RECENT_TICKS = 64

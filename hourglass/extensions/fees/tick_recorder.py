@@ -15,8 +15,8 @@ from hourglass.extensions.fees.late_signatures import RecentSignatures
 from hourglass.extensions.fees.records import MAX_STREAMS, FeeRecords, stream_id_of
 from hourglass.extensions.fees.signers import find_tick_signers
 from hourglass.extensions.fees.stream_record import Proof, StreamRecord
-from hourglass.workflow.series import tick_schedule_of
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import tick_schedule_of
 from messages.types import Attestation
 
 RECORD_INTERVAL_S = 1.0

@@ -23,7 +23,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.fees.attendance import COUNTED_EVENTS, LATE_PHASE_S, Attendance
 from hourglass.extensions.fees.vault_work import VaultItem, VaultWork
 from hourglass.reasons import Reason
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted, WorkflowRegistered
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, WorkflowRegistered
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 SEARCH_INTERVAL_S = 60.0

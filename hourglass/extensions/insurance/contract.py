@@ -15,7 +15,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, WorkflowId
 
 FIRST_VERSION, SECOND_VERSION = Build("ExecutionCover", "babd88a9"), Build("ExecutionCover", "f1ac5e8d")

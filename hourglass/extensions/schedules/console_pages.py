@@ -14,7 +14,7 @@ from hourglass.extensions.schedules.console_view import (
     build_schedule_page,
 )
 from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import is_phase_result_log, name_topics_of
 

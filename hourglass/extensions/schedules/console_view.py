@@ -16,7 +16,7 @@ from hourglass.extensions.schedules.contracts.status import (
 )
 from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
 from hourglass.workflow.starting_event import is_phase_result_log, name_topics, name_topics_of
 

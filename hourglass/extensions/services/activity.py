@@ -12,7 +12,7 @@ from hourglass.extensions.services.runs import MACHINE, Start
 from hourglass.extensions.services.sources import Window, fields_of
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 CHARGES = {
     "ResultPaid": {"fees": 1, "gas": 1, "margin": 1},

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aggregator.console.node_data import ConsoleData
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 MAX_SHOWN = 10

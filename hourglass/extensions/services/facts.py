@@ -11,7 +11,7 @@ from hourglass.extensions.services.health import ServiceEffect, ServiceFunds
 from hourglass.reasons import Reason
 from hourglass.records.progress import Progress
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 EVENT_NOTICE_S = 86_400

@@ -11,7 +11,7 @@ from hourglass.extensions.services.health import ServiceFunds
 from hourglass.extensions.services.runs import MACHINE
 from hourglass.extensions.services.sources import Window, fields_of
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.schedules import DAY_S, MAX_FORECAST_DAYS
+from hourglass.workflow.schedules.terms import DAY_S, MAX_FORECAST_DAYS
 
 VAULT = "AtCostVault"
 """Every kind of vault has this ABI's `creditOf` and `escrowOf`."""

@@ -42,7 +42,7 @@ from hourglass.extensions.services.verdict import judge_service
 from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
-from hourglass.workflow.schedules import DAY_S, occurrences_per_day
+from hourglass.workflow.schedules.terms import DAY_S, occurrences_per_day
 
 MIN_DAYS, MAX_DAYS = 7, 62
 """The days of history that are read: more than the minimum only for a long execution or a rare schedule."""

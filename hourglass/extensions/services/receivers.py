@@ -24,7 +24,7 @@ from hourglass.reasons import Reason
 from hourglass.records.typed_results import decode_result, format_scaled
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex
-from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of, sends_calls
+from hourglass.workflow.streams.series import decode_continuous_metadata, keyed_plan_of, sends_calls
 
 FEED = "GuardedStreamFeed"
 SUPERSEDED_ERRORS = ("OldResult", "OldAnswer")

@@ -11,7 +11,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.records.event_log import REORG_DEPTH
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 MAX_QUERIES = 256
 MAX_LOGS = 10_000

@@ -18,8 +18,8 @@ from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.reasons import Reason
 from hourglass.records.event_log import REORG_DEPTH
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import PhaseCompleted, WorkflowRegistered
-from hourglass.workflow.execution import ExecutionStatus, IllegalTransitionError, apply_event
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowRegistered
+from hourglass.workflow.execution.state import ExecutionStatus, IllegalTransitionError, apply_event
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber, ExecutionId
 from hourglass.workflow.starting_event import decode_event_payload
 

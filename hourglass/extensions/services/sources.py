@@ -18,7 +18,7 @@ from hourglass.extensions.services.recent_logs import RecentLogs
 from hourglass.records.progress import Progress
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from hourglass.extensions.schedules.contracts.status import format_ether, format_time
 from hourglass.extensions.services.health import ServiceFunds, ServiceHealth, ServiceProblem, ServiceState
 from hourglass.records.result_text import truncate
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 IMMINENT_S = 600
 MAX_PROBLEMS = 5

@@ -16,7 +16,7 @@ from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.extensions.services.facts import Run, Trigger
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
 MAX_SCHEDULES = 16

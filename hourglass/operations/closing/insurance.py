@@ -12,7 +12,7 @@ from hourglass.operations.declared.plan import Step
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.payer import Payer
 from hourglass.releases.text import quoted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 Includes = Callable[[tuple[Address, str]], bool]

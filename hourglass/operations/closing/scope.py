@@ -17,9 +17,9 @@ from hourglass.operations.running_executions import recent_versions
 from hourglass.operations.schedules.history import find_end_block
 from hourglass.operations.schedules.owned import OwnedAccount, find_owned_accounts
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 IN_USE_DAYS = 30
 """A workflow cannot be unregistered, so one without a schedule counts as a service this long after a start."""

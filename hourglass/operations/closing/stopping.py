@@ -12,8 +12,8 @@ from hourglass.operations.schedules.account import return_deposit
 from hourglass.operations.schedules.owned import OwnedAccount, find_owned_accounts, is_closed, read_limits
 from hourglass.operations.schedules.sponsoring import end_sponsorship
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.watching import is_watcher
 
 
 async def close_account(payer: Payer, account: Address) -> None:

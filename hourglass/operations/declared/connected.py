@@ -38,7 +38,7 @@ from hourglass.operations.project.settings import (
 from hourglass.operations.project.stated_decimals import LiteralDecimals
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 

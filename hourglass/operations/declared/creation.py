@@ -13,7 +13,7 @@ from hourglass.operations.declared.inheritance import Inheritance
 from hourglass.operations.declared.plan import Plan
 from hourglass.operations.schedules.creating import CreatedSchedule, ScheduleCreator, WorkflowStartRules
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.schedules import UNLIMITED_RUNS
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
 
 
 @dataclass(frozen=True, slots=True)

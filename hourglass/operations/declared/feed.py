@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from hourglass.operations.project.feed_settings import FeedConfig
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.series import keyed_plan_of, stream_format_of
+from hourglass.workflow.streams.series import keyed_plan_of, stream_format_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,11 +25,11 @@ from hourglass.operations.feeds.subscribing import DELIVERY_TIME_S, PolicyOption
 from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.project.feed_settings import FeedConfig, decode_payload
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
-from hourglass.workflow.series import is_price_stream, keyed_plan_of, sends_calls
+from hourglass.workflow.streams.series import is_price_stream, keyed_plan_of, sends_calls
 
 
 @dataclass(frozen=True, slots=True)

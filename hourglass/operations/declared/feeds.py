@@ -48,7 +48,7 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 
 @dataclass(slots=True)

@@ -2,10 +2,10 @@
 
 from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed
 from hourglass.operations.feeds.bounds import parse_period
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.durations import exact_duration
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.streams.decimals import decimals_of
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 
 def can_follow(feed: DeclaredFeed, version: RegisteredWorkflow) -> bool:

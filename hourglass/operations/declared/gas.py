@@ -31,10 +31,10 @@ from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import ActionCosts
 from hourglass.operations.review.action_review import ActionReview
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.series import decode_continuous_metadata, sends_calls
+from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.streams.feed_updates import UpdateRule
+from hourglass.workflow.streams.series import decode_continuous_metadata, sends_calls
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Spen
 from hourglass.operations.schedules.history import ScheduleHistory
 from hourglass.operations.schedules.sponsoring import is_meant_for_sponsorship
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import UNLIMITED_RUNS, Schedule
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Schedule
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,10 +14,10 @@ from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import can_reject_tables
 from hourglass.operations.schedules.sponsoring import can_be_sponsored, can_sponsor_new
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.execution.watching import acts_on_alarms
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.watching import acts_on_alarms
 
 
 async def read_needs(

@@ -13,7 +13,7 @@ from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.creating import CreatedSchedule, WorkflowStartRules
 from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.schedules.terms import Schedule
 
 RuleKey = tuple[str, WorkflowStartRules]
 """A workflow's name, and one of its triggers."""

@@ -50,7 +50,7 @@ from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.release import release_of
 

@@ -42,9 +42,9 @@ from hourglass.operations.schedules.creating import (
 from hourglass.operations.schedules.funding import find_fee_token, find_funding_warnings
 from hourglass.operations.schedules.sponsoring import find_sponsoring_vault, sponsor
 from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution.watching import starts_by_watching
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import UNLIMITED_RUNS
-from hourglass.workflow.watching import starts_by_watching
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
 
 
 @dataclass(slots=True)

@@ -21,8 +21,8 @@ from hourglass.operations.feeds.known_feeds import check_known_feeds
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project, load_project
 from hourglass.operations.running_executions import versions_newest_first
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.streams.decimals import decimals_of
 
 
 async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> WorkflowDefinition:

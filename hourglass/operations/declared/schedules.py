@@ -44,9 +44,9 @@ from hourglass.operations.schedules.sponsoring import (
     read_event_limit,
 )
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.schedules.terms import Schedule
 
 
 def _with_budget(limits: SpendingLimits, budget: Budget) -> SpendingLimits:

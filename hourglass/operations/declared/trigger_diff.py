@@ -11,7 +11,7 @@ from typing import Literal
 
 from hourglass.chain.schedule_marks import ScheduleMark
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.schedules.terms import Schedule
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, is_phase_result_log
 
 

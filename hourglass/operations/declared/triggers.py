@@ -18,11 +18,11 @@ from hourglass.operations.schedules.creating import (
 )
 from hourglass.operations.schedules.history import ScheduleHistory, read_schedule_history
 from hourglass.operations.schedules.owned import has_ended
+from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
 from hourglass.workflow.durations import exact_duration
+from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import Schedule
-from hourglass.workflow.start_rules import MinimumAmountEvent
-from hourglass.workflow.topics import from_stored_filter
+from hourglass.workflow.schedules.terms import Schedule
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from hourglass.errors import DefinitionError
 from hourglass.operations.arguments import parse_duration_option
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.feed_updates import FULL_BPS
 from hourglass.workflow.phase_arguments import Duration, parse_threshold
+from hourglass.workflow.streams.feed_updates import FULL_BPS
 
 MAX_SECONDS = 2**32 - 1
 MAX_CHANGE_BPS = 2**16 - 1

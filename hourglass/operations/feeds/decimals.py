@@ -7,9 +7,9 @@ from hourglass.operations.feeds.site import Site
 from hourglass.operations.policies.meanings import TO_RESCALE, objection_to_meanings
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.decimals import decimals_of
 
 
 class _Default(int):

@@ -8,9 +8,9 @@ from hourglass.chain.create2 import compute_create2_address
 from hourglass.operations.consumer_lookup import consumers_newest_first
 from hourglass.operations.feeds.site import Site
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.decimals import decimals_of
 
 
 async def choose_build(site: Site, workflow: RegisteredWorkflow, name: str, code: bytes) -> bytes:

@@ -27,11 +27,11 @@ from hourglass.operations.project.stated_decimals import LiteralDecimals, read_l
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import Consumer, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.series import stream_format_of
-from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.streams.decimals import decimals_of
+from hourglass.workflow.streams.latest import StreamFormat
+from hourglass.workflow.streams.series import stream_format_of
 
 Location = tuple[int, Address]
 

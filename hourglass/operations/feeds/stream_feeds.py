@@ -27,8 +27,8 @@ from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime, OperatorSetId, PhaseIndex
-from hourglass.workflow.series import keyed_plan_of, stream_format_of
-from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.streams.latest import StreamFormat
+from hourglass.workflow.streams.series import keyed_plan_of, stream_format_of
 
 EARLIER_OVERLAP_S = 8 * DAY_S
 """The `tableOverlap` of the feeds that releases up to 0.7.0 deployed."""

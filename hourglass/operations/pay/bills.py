@@ -15,9 +15,9 @@ from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Attempt, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.series import interval_of
+from hourglass.workflow.streams.series import interval_of
 
 BPS = 10_000
 

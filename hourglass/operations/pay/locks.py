@@ -14,7 +14,7 @@ from hourglass.extensions.fees.earlier.stream_bills import StreamBill
 from hourglass.operations.pay.claims import refund_stream
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.payer import Payer
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 
 

@@ -11,7 +11,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.series import keyed_plan_of
+from hourglass.workflow.streams.series import keyed_plan_of
 
 
 async def objection_to_intervals(

@@ -12,10 +12,10 @@ from hourglass.chain.local_networks import is_local_network
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.running_executions import versions_newest_first
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.series import stream_format_of
+from hourglass.workflow.streams.decimals import decimals_of
+from hourglass.workflow.streams.series import stream_format_of
 
 TO_RESCALE = "To change them, use `decimals=`, new feeds, and a new policy that trusts no earlier version."
 

@@ -11,7 +11,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import PolicyState, Tr
 from hourglass.operations.policies.intervals import find_registered
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.phase_tolerance import forgery_takes_threshold, tolerance_of
+from hourglass.workflow.streams.phase_tolerance import forgery_takes_threshold, tolerance_of
 
 
 async def objection_to_tolerances(

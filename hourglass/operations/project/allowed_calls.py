@@ -9,9 +9,9 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from hourglass.workflow.abi import AbiType, encode, parse_type
-from hourglass.workflow.abi_declarations import Parameter
-from hourglass.workflow.abi_signatures import FunctionSignature, parse_function_signature
+from hourglass.workflow.encoding.abi import AbiType, encode, parse_type
+from hourglass.workflow.encoding.abi_declarations import Parameter
+from hourglass.workflow.encoding.abi_signatures import FunctionSignature, parse_function_signature
 
 ALLOWED_CALL = "AllowedCalls.AllowedCall"
 CALLS_KEY = "calls"

@@ -13,10 +13,10 @@ from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.settings import find_project, load_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.contract_objects import loaded_declarations
-from hourglass.workflow.abi import encode
-from hourglass.workflow.abi_signatures import SELECTOR_BYTES, FunctionSignature, format_value
-from hourglass.workflow.abi_values import decode_values, to_abi_tuple
-from hourglass.workflow.calls import Call
+from hourglass.workflow.encoding.abi import encode
+from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES, FunctionSignature, format_value
+from hourglass.workflow.encoding.abi_values import decode_values, to_abi_tuple
+from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.identifiers import Address
 
 SELECTOR = re.compile(r"\b(?<=call )(0x[0-9a-f]{8}) to (0x[0-9a-fA-F]{40})\b")

@@ -23,8 +23,8 @@ from hourglass.project.contract_addresses import (
 )
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 
 def changed_contracts(

@@ -46,8 +46,8 @@ from hourglass.project.contract_addresses import (
 )
 from hourglass.settings.abi_values import parse_value
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.abi import AbiType, parse_type
-from hourglass.workflow.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.abi import AbiType, parse_type
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import Address, to_address
 
 SELECTOR = re.compile(r"selector\((.*)\)")

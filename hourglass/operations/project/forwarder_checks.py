@@ -26,12 +26,12 @@ from hourglass.project.contract_addresses import (
     read_all_addresses,
     requested_names,
 )
-from hourglass.workflow.actions import ACTION, CALL, CALLS
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.code_review.returned_calls import find_returned_calls
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.review.code_review.returned_calls import find_returned_calls
+from hourglass.workflow.streams.actions import ACTION, CALL, CALLS
 
 FORWARDER_RULE = "wrong_forwarder"
 NETWORK_CONTRACTS = {"state_machine", "deliveries", "guard", "owner", "creator", *MACHINE_VIEWS}

@@ -15,10 +15,10 @@ from hourglass.operations.project.named_arguments import Parameter, find_stated,
 from hourglass.operations.project.outlines import Outline, Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
-from hourglass.workflow.decimals import decimals_of
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.series import is_price_stream, keyed_plan_of
+from hourglass.workflow.streams.decimals import decimals_of
+from hourglass.workflow.streams.series import is_price_stream, keyed_plan_of
 
 CALL_MAX_AGE_S = 120
 """The life of a tick's calls. Aggregators send them for a minute, and the second minute is for their inclusion."""

@@ -17,7 +17,7 @@ from hourglass.project.contract_addresses import (
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex
 

@@ -30,7 +30,7 @@ from hourglass.operations.project.settings import (
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.series import sends_calls
+from hourglass.workflow.streams.series import sends_calls
 
 
 @dataclass(frozen=True, slots=True)

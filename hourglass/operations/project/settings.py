@@ -23,7 +23,7 @@ from hourglass.secrets.files import decode_text
 from hourglass.settings.loading import check_settings, explain_misread_numbers, read_raw_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 
 CONTRACT_KEY = "contract"
 """The key that names the Solidity contract. It is a keyword of Solidity, so no parameter has this name."""

@@ -4,8 +4,8 @@ from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.settings.doubts import SMALLEST_TOKEN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 
 def explain_tiny_stake(stake: int, policy: PolicyConfig | None) -> str:

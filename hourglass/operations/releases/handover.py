@@ -30,10 +30,10 @@ from hourglass.operations.starting import start
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.series import decode_continuous_metadata
-from hourglass.workflow.watching import is_watcher
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 OVERLAP_S = 5.0
 """Seconds for which a stream's old execution keeps running after its replacement has produced a value.

@@ -16,7 +16,7 @@ from hourglass.reasons import Reason
 from hourglass.releases.text import quoted
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import LoggedEvent, WorkflowRegistered
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowRegistered
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
 from hourglass.workflow.release import release_of
 

@@ -56,10 +56,10 @@ from hourglass.releases.bundle import Bundle
 from hourglass.releases.sandbox_waiver import find_waiver
 from hourglass.releases.text import quoted
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Severity
 from hourglass.workflow.release import release_of, with_release
+from hourglass.workflow.review.definition_warnings import Severity
 
 
 async def publish_project(

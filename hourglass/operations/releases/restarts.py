@@ -27,9 +27,9 @@ from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.starting import start
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.schedules import Overlap
+from hourglass.workflow.schedules.terms import Overlap
 
 IMMINENT_S = 120
 """An occurrence that is due within this time is left to the schedule. `startNow` ignores the overlap policy, so it

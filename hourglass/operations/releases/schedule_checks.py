@@ -13,8 +13,8 @@ from hourglass.operations.schedules.creating import can_start, list_own_schedule
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.occurrences import next_occurrence_after
-from hourglass.workflow.schedules import Overlap, Schedule
+from hourglass.workflow.schedules.occurrences import next_occurrence_after
+from hourglass.workflow.schedules.terms import Overlap, Schedule
 
 CHECKED_OCCURRENCES = 32
 """The number of upcoming occurrences that are checked, because a cron schedule's waits differ in length."""

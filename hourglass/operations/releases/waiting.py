@@ -17,11 +17,11 @@ from hourglass.operations.running_executions import earliest_start, recent_start
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.events import LoggedEvent, WorkflowCancelled, WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowCancelled, WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.watching import is_watcher, starts_by_watching
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import decode_event_payload, upstream_trust_of
-from hourglass.workflow.watching import is_watcher, starts_by_watching
 
 MAX_SHOWN = 10
 """The number of executions that a message names. Anyone can start executions, so their number has no bound."""

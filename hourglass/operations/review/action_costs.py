@@ -13,8 +13,8 @@ from hourglass.chain.transactions.measured_gas import NON_SIGNER
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.workflow.definition import Consumer, PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.series import interval_of, sends_calls
+from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.streams.series import interval_of, sends_calls
 
 BUSY_GAP_S = 300
 """The time between the alarms, actions or feed updates of a busy day."""

@@ -6,11 +6,11 @@ from hourglass.chain.codec import load_contract
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.records.approvals import multisig_conditions
-from hourglass.workflow import abi
-from hourglass.workflow.approval_encoding import ERC1271_SELECTOR, SIGNATURE_BYTES
+from hourglass.workflow.conditions.approval_encoding import ERC1271_SELECTOR, SIGNATURE_BYTES
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
+from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 RULE = "contract_approver"
 KEYS_ONLY_MESSAGE = (

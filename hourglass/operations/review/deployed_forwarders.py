@@ -28,12 +28,12 @@ from hourglass.operations.project.forwarder_checks import (
 )
 from hourglass.operations.project.settings import is_forwarder
 from hourglass.project.contract_addresses import PROJECT, read_addresses
-from hourglass.workflow.actions import ACTION
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.streams.actions import ACTION
 
 
 async def review_deployed_forwarders(

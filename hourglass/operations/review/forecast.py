@@ -25,10 +25,10 @@ from hourglass.operations.review.monthly_costs import (
     estimate_month,
     idle_duration_s,
 )
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
-from hourglass.workflow.series import alarm_plan_of, interval_of
+from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, occurrences_per_day
+from hourglass.workflow.streams.series import alarm_plan_of, interval_of
 
 RUNNING_UNIT_WEI = 10**13
 """`VaultLedger.RUNNING_UNIT`."""

@@ -22,7 +22,7 @@ from hourglass.operations.review.forecast import (
     round_up,
 )
 from hourglass.operations.review.monthly_costs import MONTH_DAYS, Tariff
-from hourglass.workflow.definition_warnings import Finding, Severity
+from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 BUDGET_RULE, DEPOSIT_RULE = "low_budget", "low_deposit"
 

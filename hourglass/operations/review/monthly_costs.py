@@ -18,15 +18,20 @@ from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER
 from hourglass.extensions.fees.earlier.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.measured_gas import PAID_START, SCHEDULED_START
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
+from hourglass.workflow.encoding.value_codecs import BOOL, INT
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
-from hourglass.workflow.series import alarm_plan_of, decode_continuous_metadata, sends_calls, tick_schedule_of
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import evaluate_from_results
-from hourglass.workflow.value_codecs import BOOL, INT
+from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, occurrences_per_day
+from hourglass.workflow.streams.series import (
+    alarm_plan_of,
+    decode_continuous_metadata,
+    sends_calls,
+    tick_schedule_of,
+)
 
 MONTH_DAYS = 30
 MONTH_S = MONTH_DAYS * DAY_S

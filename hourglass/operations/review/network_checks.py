@@ -25,8 +25,8 @@ from hourglass.operations.review.monthly_costs import Tariff
 from hourglass.operations.review.timing_checks import check_timeouts
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, WorkflowId
+from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 GAS_RULE = "gas_cap"
 PAUSE_RULE = "EnforcedPause"

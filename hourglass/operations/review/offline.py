@@ -4,11 +4,11 @@ import linecache
 
 from hourglass.operations.project.forwarder_checks import FORWARDER_RULE, find_call_problems, find_project_of
 from hourglass.operations.project.settings import unknown_contracts
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.code_review.review import review_code
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity, find_definition_warnings
 from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.review.code_review.review import review_code
+from hourglass.workflow.review.definition_warnings import Finding, Severity, find_definition_warnings
 
 NO_TRIGGER_SOURCE_MESSAGE = (
     "Only the state machine's own trigger sources can trigger this phase: add yours with --trigger-source."

@@ -6,9 +6,9 @@ from hourglass.chain.block_time import MEDIAN_BLOCKS, estimate_block_time_s
 from hourglass.chain.client import EvmChain
 from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding
 from hourglass.workflow.identifiers import BlockNumber
-from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
+from hourglass.workflow.review.definition_warnings import Finding
+from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
 
 MIN_LOCAL_BLOCK_S = 10
 """A local chain with shorter gaps between its blocks is assumed to mine on demand, so it has no block time."""

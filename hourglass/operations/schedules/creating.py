@@ -55,18 +55,18 @@ from hourglass.operations.schedules.upstream import choose_upstream_trust, find_
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.encoding.topics import EXACTLY_ZERO, from_stored_filter
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.schedules import Schedule
-from hourglass.workflow.series import alarm_plan_of
-from hourglass.workflow.start_rules import MinimumAmountEvent
+from hourglass.workflow.schedules.terms import Schedule
 from hourglass.workflow.starting_event import (
     AwaitedResult,
     ResultEvent,
 )
-from hourglass.workflow.topics import EXACTLY_ZERO, from_stored_filter
-from hourglass.workflow.trigger_conditions import ChainEvent
+from hourglass.workflow.streams.series import alarm_plan_of
 
 POLL_S = 0.5
 CLOCK_MARGIN_S = 600

@@ -18,7 +18,7 @@ from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import Schedule, estimate_starts_per_day, longest_stream_s
+from hourglass.workflow.schedules.terms import Schedule, estimate_starts_per_day, longest_stream_s
 
 
 async def warn_about_funding(

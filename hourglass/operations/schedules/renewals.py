@@ -32,8 +32,8 @@ from hourglass.operations.schedules.sponsoring import (
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.execution.watching import acts_on_alarms
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.watching import acts_on_alarms
 
 
 def require_renewals(chain: EvmChain, network: NetworkConfig) -> Renewals:

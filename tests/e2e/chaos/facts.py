@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 from messages.types import Attestation, Observation
 

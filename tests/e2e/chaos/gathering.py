@@ -13,8 +13,8 @@ from agent.journal.sqlite import Journal as JournalOnDisk
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.history import History
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 from messages.subjects import RESPONSES
 from messages.types import Attestation, Observation

@@ -11,7 +11,7 @@ from e2e.chaos.story import why_wrong
 
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, StakeWeight
 from messages.types import Attestation, Observation
 

@@ -8,9 +8,9 @@ import os
 from hashlib import sha256
 
 from hourglass import Context, Workflow, price_above, stake_weighted_median
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.series import Series
+from hourglass.workflow.streams.series import Series
 
 TIMEOUT_S = 30
 ATTEMPTS = 6

@@ -17,15 +17,15 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import Reorged, watch
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     LoggedEvent,
     WorkflowCompleted,
     WorkflowExecutionStarted,
     WorkflowFailed,
     WorkflowRegistered,
 )
-from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 FOLLOW_S = 0.5

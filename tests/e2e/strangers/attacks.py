@@ -18,9 +18,9 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal
 from hourglass.extensions.insurance.contract import build_account_call, started_execution_id
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import StartingEvent
-from hourglass.workflow.trigger_conditions import ChainEvent
 
 GWEI = 10**9
 PAUSE_S = 5.0

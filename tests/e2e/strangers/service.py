@@ -29,11 +29,11 @@ from hourglass.extensions.insurance.contract import EvmCover, creation_code
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.authoring.triggers import chain_event
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex, WorkflowId
-from hourglass.workflow.schedules import build_schedule
-from hourglass.workflow.trigger_conditions import ChainEvent
-from hourglass.workflow.triggers import chain_event
+from hourglass.workflow.schedules.terms import build_schedule
 
 FILE = WORKFLOWS / "attacked.py"
 NAMES = ("prices", "moved", "covered")

@@ -42,6 +42,7 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
+from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,
@@ -52,7 +53,6 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.value_codecs import INT
 
 ORIGIN, EXTCODESIZE, SLOAD, SSTORE, TLOAD, TSTORE, INVALID = (
     bytes([n]) for n in b"\x32\x3b\x54\x55\x5c\x5d\xfe"

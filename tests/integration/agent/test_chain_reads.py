@@ -23,7 +23,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.common.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import ChainUnderTest
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError
+from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, ContractError
 from hourglass.workflow.identifiers import BlockNumber
 
 PAID, INDEXED = "Paid(uint256)", "Paid(bytes32 indexed)"

@@ -44,11 +44,11 @@ from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import ChainReadError
+from hourglass.workflow.conditions.trigger_conditions import CallReturnsTrue, DynamicCondition
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.handler.chain_reads import ChainReadError
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_conditions import CallReturnsTrue, DynamicCondition
-from hourglass.workflow.trigger_encoding import encode
 
 TARGET = Address(b"\x11" * 20)
 Answer = Callable[[list[Any]], Awaitable[dict[str, Any]]]

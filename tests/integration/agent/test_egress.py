@@ -50,8 +50,8 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, WINDOW, KnownSecrets, Secret
 from hourglass.secrets.redaction import redact, require_no_secret
-from hourglass.workflow.http_client import AgentClient
-from hourglass.workflow.permissions import placeholder_for
+from hourglass.workflow.handler.http_client import AgentClient
+from hourglass.workflow.handler.permissions import placeholder_for
 from hourglass.workflow.phases import PhaseType
 
 TLS = Path(__file__).parents[2] / "tls"

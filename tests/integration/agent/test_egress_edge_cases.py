@@ -15,7 +15,7 @@ from agent.egress.gateway import Gateway
 from agent.egress.requests import Request, Response
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.secrets.known import KnownSecrets
-from hourglass.workflow.permissions import placeholder_for
+from hourglass.workflow.handler.permissions import placeholder_for
 
 
 class Server:

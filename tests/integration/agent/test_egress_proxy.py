@@ -43,8 +43,8 @@ from hourglass.runtime.address_guard import NON_PUBLIC
 from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.redaction import redact
 from hourglass.settings.loading import check_settings, parse_raw_settings
+from hourglass.workflow.handler.permissions import placeholder_for
 from hourglass.workflow.identifiers import Address, ChainTime
-from hourglass.workflow.permissions import placeholder_for
 
 TLS = Path(__file__).parents[2] / "tls"
 API, OTHER, MIRROR = "api.example.test", "other.example.test", "mirror.example.test"

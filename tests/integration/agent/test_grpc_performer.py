@@ -25,7 +25,7 @@ from hourglass.testing.nats_server import free_port
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, StakeWeight, Tick
 from hourglass.workflow.phase_payload import MAGIC
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import TickValue, encode_continuous_metadata
+from hourglass.workflow.streams.series import TickValue, encode_continuous_metadata
 
 pytestmark = pytest.mark.processes
 

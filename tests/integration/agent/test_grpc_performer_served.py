@@ -20,7 +20,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import PhaseIndex, Tick
 from hourglass.workflow.phase_payload import MAGIC
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.streams.series import TickValue
 
 pytestmark = pytest.mark.processes
 

@@ -31,7 +31,7 @@ from agent.sandbox.config import SandboxLimits
 from hourglass.errors import RefusedError, ReleaseError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets
-from hourglass.workflow.permissions import placeholder_for
+from hourglass.workflow.handler.permissions import placeholder_for
 
 TLS = Path(__file__).parents[2] / "tls"
 OLD, NEW, KEY = "sk-Zq81xK4w9Tb7Hn2Lm5Rc", "sk-rotated-93Jd72Kq", placeholder_for("KEY")

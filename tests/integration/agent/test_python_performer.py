@@ -25,7 +25,9 @@ from hourglass.cli.common.exit_codes import Exit, exit_code
 from hourglass.devtools.bench.console import measure_loop_stalls
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import SeenEvent
+from hourglass.workflow.authoring.triggers import any_of, at_time
+from hourglass.workflow.conditions.trigger_conditions import FilteredEvent
+from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -36,9 +38,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import TickValue
-from hourglass.workflow.trigger_conditions import FilteredEvent
-from hourglass.workflow.triggers import any_of, at_time
+from hourglass.workflow.streams.series import TickValue
 
 pytestmark = pytest.mark.processes
 

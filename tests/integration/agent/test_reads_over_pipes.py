@@ -15,11 +15,11 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.stub_chain import StubChain
-from hourglass.workflow.chain_reads import CallResult, ChainReader, ChainReadError
+from hourglass.workflow.encoding.value_codecs import INT, INTS
+from hourglass.workflow.handler.chain_reads import CallResult, ChainReader, ChainReadError
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.starting_event import EventPosition, StartingEvent, encode_event_payload
-from hourglass.workflow.value_codecs import INT, INTS
 
 TOKEN, DOWN = "0x" + "70" * 20, Address(b"\xdd" * 20)
 SOURCE = f"""

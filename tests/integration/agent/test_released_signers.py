@@ -22,8 +22,8 @@ from agent.signer.config import RemoteSignerConfig
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.runtime.process_group import child_process_group
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 pytestmark = pytest.mark.processes
 

@@ -54,7 +54,7 @@ from hourglass.cli.local.handler_access import with_sandbox
 from hourglass.errors import ChainError, ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ChainSource
+from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, ChainSource
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 

@@ -32,7 +32,7 @@ from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets, Secret
 from hourglass.secrets.redaction import redact
 from hourglass.secrets.unwrapping import BLOCK
-from hourglass.workflow.permissions import placeholder_for
+from hourglass.workflow.handler.permissions import placeholder_for
 
 KEY, VALUE = placeholder_for("KEY"), "sk_live_Zq81xK4w9T/b7fj2Lm5Rc+Pw04=="
 LETTERS = string.ascii_letters + string.digits

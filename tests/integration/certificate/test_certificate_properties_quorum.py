@@ -29,7 +29,7 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.testing.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,

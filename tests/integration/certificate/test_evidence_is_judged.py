@@ -28,7 +28,7 @@ from hourglass.errors import RevertedError
 from hourglass.testing.chain_under_test import KEYS, MAIN_SET_ID, ONE_PHASE, OPERATORS
 from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript, republish_operator_table
 from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, ReferenceTimestamp, Round, Tick
 
 LIAR = 3

@@ -26,8 +26,8 @@ from hourglass.testing.chain_under_test import (
     open_memory_chain,
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.workflow.events import PhaseCompleted, WorkflowCompleted
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowCompleted
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 
 FEE_WEI, TIP_WEI = 10**11, 10**9
 

@@ -29,10 +29,12 @@ from hourglass.testing.chain_under_test import (
     ChainUnderTest,
     build_phase_definition,
 )
+from hourglass.workflow.authoring.triggers import chain_event
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import LoggedEvent, PhaseStarted, WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.events import LoggedEvent, PhaseStarted, WorkflowExecutionStarted
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     Attempt,
     BlockNumber,
@@ -42,8 +44,6 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_conditions import ChainEvent
-from hourglass.workflow.triggers import chain_event
 
 # ── Executions ────────────────────────────────────────────────────────────────────────────────────────
 

@@ -14,9 +14,9 @@ from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 SAME = "attempt", "operator_set", "inputs_hash", "reference_timestamp", "consensus_threshold", "aggregators"
 

@@ -29,8 +29,11 @@ from hourglass.testing.chain_under_test import (
     ChainUnderTest,
     build_phase_definition,
 )
+from hourglass.workflow.authoring.triggers import price_above, result_equals
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
-from hourglass.workflow.events import (
+from hourglass.workflow.encoding.value_codecs import BOOL
+from hourglass.workflow.execution.events import (
     PhaseCompleted,
     PhaseFailed,
     PhaseFellBack,
@@ -43,12 +46,9 @@ from hourglass.workflow.events import (
     WorkflowEvent,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import price_above, result_equals
-from hourglass.workflow.value_codecs import BOOL
 
 CONTINUE, FALLBACK = FailurePolicy.CONTINUE, FailurePolicy.FALLBACK
 THIRD, FOURTH = PhaseIndex(2), PhaseIndex(3)

@@ -37,14 +37,14 @@ from hourglass.testing.chain_under_test import (
     build_phase_definition,
 )
 from hourglass.workflow.definition import MAX_RESULT_BYTES, MAX_STORED_RESULT_BYTES, WorkflowDefinition
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     PhaseCompleted,
     PhaseStarted,
     PhaseTimedOut,
     WorkflowCompleted,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Attempt,

@@ -17,21 +17,7 @@ from hourglass.testing.chain_under_test import (
     ChainUnderTest,
     build_phase_definition,
 )
-from hourglass.workflow import abi
-from hourglass.workflow.definition import (
-    MAX_STORED_RESULT_BYTES,
-    MAX_TRIGGER_DATA_BYTES,
-    PhaseDefinition,
-    TriggerMode,
-    WorkflowDefinition,
-)
-from hourglass.workflow.events import ConditionalTriggerActivated, PhaseStarted
-from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import encode, encode_log
-from hourglass.workflow.triggers import (
+from hourglass.workflow.authoring.triggers import (
     all_of,
     always,
     any_of,
@@ -45,6 +31,20 @@ from hourglass.workflow.triggers import (
     price_above,
     result_above,
 )
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_encoding import encode, encode_log
+from hourglass.workflow.definition import (
+    MAX_STORED_RESULT_BYTES,
+    MAX_TRIGGER_DATA_BYTES,
+    PhaseDefinition,
+    TriggerMode,
+    WorkflowDefinition,
+)
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.events import ConditionalTriggerActivated, PhaseStarted
+from hourglass.workflow.execution.state import PhaseStatus
+from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex, Tick
+from hourglass.workflow.phases import PhaseType
 
 SECRETS = (b"\x31" * 32, b"\x32" * 32, b"\x33" * 32)
 SIGNERS = tuple(address_of(secret) for secret in SECRETS)

@@ -31,9 +31,9 @@ from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings
-from hourglass.workflow.events import WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowRegistered
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from hourglass.workflow.tick_depth import SUGGESTED_DEPTH
+from hourglass.workflow.streams.tick_depth import SUGGESTED_DEPTH
 
 pytestmark = pytest.mark.processes
 

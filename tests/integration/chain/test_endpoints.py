@@ -24,7 +24,7 @@ from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SET, ChainUnderTest
-from hourglass.workflow.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, OperatorSetId
 
 KEY = "v3/4f2c-very-secret"

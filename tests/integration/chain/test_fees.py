@@ -25,7 +25,7 @@ from hourglass.testing.chain_under_test import (
     WEIGHTS,
     ChainUnderTest,
 )
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 FEE = 2 * 10 * MILLI_ETHER

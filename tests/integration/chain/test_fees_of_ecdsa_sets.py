@@ -22,7 +22,7 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import FIRST, SET, THIRD_PARTY, build_phase_definition
 from hourglass.testing.deployment import LOCAL_FEES, OperatorRegistration, deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, Round, Tick
 
 pytestmark = pytest.mark.processes

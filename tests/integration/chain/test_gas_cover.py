@@ -19,7 +19,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, TIMEOUT_S, ChainUnderTest
-from hourglass.workflow.events import WorkflowFailed
+from hourglass.workflow.execution.events import WorkflowFailed
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 LOW_BASE_FEE = GWEI // 20

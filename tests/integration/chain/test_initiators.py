@@ -18,10 +18,10 @@ from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.client import SpendingLimits, open_schedules
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.testing.chain_under_test import THIRD_PARTY
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.authoring.triggers import chain_event
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.starting_event import StartingEvent, hash_if_oversized
-from hourglass.workflow.triggers import chain_event
 
 ETHER = 10**18
 ECHO = Workflow("echo")

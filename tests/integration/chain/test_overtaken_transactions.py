@@ -16,7 +16,7 @@ from hourglass.operations.payer import ReportingSender
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 
 ETHER = 10**18
 TARGET = Address(b"\x77" * 20)

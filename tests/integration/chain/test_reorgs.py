@@ -28,9 +28,9 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
-from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, WorkflowId
 
 DEPTHS = [1, 2, 8, 64]

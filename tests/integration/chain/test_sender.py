@@ -20,7 +20,7 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 
 GAS, FEE_WEI, TIP_WEI = 1_000_000, 10**11, 10**9
 

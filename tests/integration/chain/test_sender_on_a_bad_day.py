@@ -30,7 +30,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, build_submission
 from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 FEE_BUMP_S, LOOK_S, SETTLE_S = 0.1, 0.02, 0.1

@@ -11,13 +11,13 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.log_bloom import may_have_events
 from hourglass.chain.watcher import HeadAdvanced, Reorged, WatchEvent, watch
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, ChainUnderTest
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     LoggedEvent,
     PhaseCompleted,
     WorkflowExecutionStarted,
     WorkflowRegistered,
 )
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.history import History
 from hourglass.workflow.identifiers import BlockNumber
 
 POLL_S = 0.01

@@ -16,7 +16,7 @@ from hourglass.chain.upgrades import VERSIONS
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest, open_anvil_chain
 from hourglass.testing.deployment import DeploymentScript
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
 MACHINE, OLD_VERSION = "WorkflowStateMachine", "0.5.0"

@@ -30,7 +30,7 @@ from hourglass.cli.avs.stake_checks import (
 )
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
-from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS
+from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS
 
 DAY_S = 86_400
 OTHER = Address(b"\x11" * 20)

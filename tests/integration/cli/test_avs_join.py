@@ -33,7 +33,7 @@ from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import load_settings
 from hourglass.testing.rehearsal import STRATEGY
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.processes

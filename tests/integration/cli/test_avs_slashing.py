@@ -50,11 +50,11 @@ from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RefusedError, RevertedError
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
 from hourglass.testing.rehearsal import STRATEGY
-from hourglass.workflow.abi import encode
-from hourglass.workflow.alarms import ALARM_ABI
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
-from hourglass.workflow.reducers import stake_weighted_median
-from hourglass.workflow.streams import Latest, StreamValue, encode_stream_result
+from hourglass.workflow.reducers.basic import stake_weighted_median
+from hourglass.workflow.streams.alarms import ALARM_ABI
+from hourglass.workflow.streams.latest import Latest, StreamValue, encode_stream_result
 
 pytestmark = pytest.mark.processes
 

@@ -25,10 +25,10 @@ from hourglass.records.verdict import Verdict, add_stream_health
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
+from hourglass.workflow.streams.series import encode_continuous_metadata
 from messages.subjects import agent_consumer_name
 
 pytestmark = pytest.mark.processes

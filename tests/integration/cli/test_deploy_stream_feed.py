@@ -41,8 +41,8 @@ from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 LATEST = encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)
 STREAM = build_phase_definition("price", kind=PhaseType.CONTINUOUS, metadata=LATEST)

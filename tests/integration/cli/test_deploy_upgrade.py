@@ -31,7 +31,7 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
 MACHINE = load_contract("WorkflowStateMachine")

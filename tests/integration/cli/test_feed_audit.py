@@ -38,8 +38,8 @@ from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 pytestmark = pytest.mark.processes
 

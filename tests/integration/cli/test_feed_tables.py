@@ -24,7 +24,7 @@ from hourglass.operations.feeds import stream_feeds
 from hourglass.reasons import Reason
 from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import Address, WorkflowId
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 pytestmark = pytest.mark.processes
 

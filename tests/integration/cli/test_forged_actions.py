@@ -15,9 +15,9 @@ from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
-from hourglass.workflow.actions import Action, encode_action
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.actions import Action, encode_action
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 pytestmark = pytest.mark.processes
 

@@ -23,15 +23,15 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
-from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import Address, BasisPoints
-from hourglass.workflow.observation_limits import encode_coordination
-from hourglass.workflow.phase_tolerance import tolerance_of
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.reducers.tolerance import with_tolerance
 from hourglass.workflow.release import with_release
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamFormat
-from hourglass.workflow.tolerance import with_tolerance
+from hourglass.workflow.streams.feed_updates import UpdateRule
+from hourglass.workflow.streams.latest import StreamFormat
+from hourglass.workflow.streams.observation_limits import encode_coordination
+from hourglass.workflow.streams.phase_tolerance import tolerance_of
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 pytestmark = pytest.mark.processes
 

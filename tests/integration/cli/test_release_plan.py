@@ -39,7 +39,7 @@ from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowSta
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.starting import start
 from hourglass.workflow.release import release_of
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import decode_event_payload
 
 pytestmark = pytest.mark.processes

@@ -37,7 +37,7 @@ from hourglass.monitoring.metrics import Metric
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer
 from hourglass.testing.rehearsal import STRATEGY
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.processes

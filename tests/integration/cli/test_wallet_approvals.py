@@ -23,13 +23,13 @@ from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.review.approver_checks import check_approvers
 from hourglass.testing.chain_under_test import FIRST, ChainUnderTest, build_phase_definition, open_anvil_chain
 from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.conditions.trigger_conditions import AllOf, Not
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Severity
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, Digest, ExecutionId
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_conditions import AllOf, Not
-from hourglass.workflow.trigger_encoding import encode
+from hourglass.workflow.review.definition_warnings import Severity
 
 SECRETS = b"\x31" * 32, b"\x32" * 32
 KEYS = tuple(map(address_of, SECRETS))

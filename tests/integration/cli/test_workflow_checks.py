@@ -38,8 +38,8 @@ from hourglass.testing.chain_under_test import (
     open_anvil_chain,
 )
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Severity
 from hourglass.workflow.identifiers import ChainTime, OperatorSetId
+from hourglass.workflow.review.definition_warnings import Severity
 
 
 async def asked(

@@ -14,7 +14,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, ConfigError, ExecutionError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import SET, ChainUnderTest
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.encoding.value_codecs import INT
 
 careful = Workflow("careful")
 

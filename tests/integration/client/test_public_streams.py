@@ -33,8 +33,8 @@ from hourglass.errors import ConfigError
 from hourglass.monitoring import status_server
 from hourglass.testing.fakes.chain.table_facts import describe_table
 from hourglass.workflow.identifiers import OperatorSetId
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES, StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import MAX_STREAM_PAYLOAD_BYTES, StreamFormat, StreamValue
 
 CREATOR, START = samples.MACHINE, 1_700_000_000
 NAMED = f"/streams/{CREATOR}/perps"

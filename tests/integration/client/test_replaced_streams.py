@@ -25,8 +25,8 @@ from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.testing.fakes.chain.table_facts import describe_table
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 CREATOR, RENEWAL_ACCOUNT, START = samples.MACHINE, Address(bytes([7]) * 20), 1_700_000_000
 SOURCE, DESTINATION = 1, 8_453

@@ -15,7 +15,7 @@ from hourglass.client import Client
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing.deployment import Deployment, DeploymentScript
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 shop = Workflow("shop")
 

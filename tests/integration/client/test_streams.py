@@ -43,7 +43,7 @@ from hourglass.operations.streaming import (
 )
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -54,12 +54,12 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.keyed.keys import key_id
-from hourglass.workflow.keyed.observations import KEYED
-from hourglass.workflow.keyed.tree import KeyedTree, values_to_json
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.keys import key_id
+from hourglass.workflow.streams.keyed.observations import KEYED
+from hourglass.workflow.streams.keyed.tree import KeyedTree, values_to_json
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 CREATOR, ANYBODY = Address(b"\xcc" * 20), Address(b"\x11" * 20)
 PHASE, PAYLOAD, NUMBER = PhaseIndex(0), b"ETH", 7

@@ -23,7 +23,7 @@ from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import objection_to_starter
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import (
     WILDCARD_TOPIC,

@@ -19,7 +19,7 @@ from twins.pair import Pair, open_pair
 from twins.stories import Story
 
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowEvent
+from hourglass.workflow.execution.events import WorkflowEvent
 
 STORIES = 80
 """In each of `PARTS`, which may run side by side."""

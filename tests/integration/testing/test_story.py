@@ -10,9 +10,9 @@ from waiting import on_virtual_time
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ChainUnderTest
 from hourglass.testing.story import LocalChain, calldata
-from hourglass.workflow.abi_signatures import parse_function_signature
-from hourglass.workflow.calls import Call
-from hourglass.workflow.chain_reads import ContractError
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.calls import Call
+from hourglass.workflow.handler.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
 FRIEND, STRICT = Address(b"\x0f" * 20), Address(b"\x0e" * 20)

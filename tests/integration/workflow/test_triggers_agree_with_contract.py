@@ -16,9 +16,9 @@ from hourglass.certificate.ecdsa import recover_signer
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.testing.anvil import Anvil
-from hourglass.workflow.trigger_conditions import Always, TriggerConditionType, TriggerError
-from hourglass.workflow.trigger_encoding import decode, encode
-from hourglass.workflow.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
+from hourglass.workflow.conditions.trigger_conditions import Always, TriggerConditionType, TriggerError
+from hourglass.workflow.conditions.trigger_encoding import decode, encode
+from hourglass.workflow.conditions.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
 
 pytestmark = pytest.mark.processes
 

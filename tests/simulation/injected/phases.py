@@ -13,8 +13,8 @@ from hourglass.reasons import Reason
 from hourglass.records.explanation import Explanation
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import ADMIN
+from hourglass.workflow.authoring.triggers import always, at_time
 from hourglass.workflow.identifiers import OperatorSetId, StakeWeight
-from hourglass.workflow.triggers import always, at_time
 
 QUIET = Workflow("quiet")
 """What the network is started with; each story brings its own."""

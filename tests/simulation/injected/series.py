@@ -13,7 +13,7 @@ from hourglass.reasons import Reason
 from hourglass.records.explanation import Explanation
 from hourglass.testing.fakes.bus import Link
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.tick_clock import TOLERANCE_S
+from hourglass.workflow.streams.tick_clock import TOLERANCE_S
 
 INTERVAL_S, TICKS, TIMEOUT_S = 60, 4, 600
 SILENT = {Reason.NOT_RECEIVED, Reason.NO_ANSWER}

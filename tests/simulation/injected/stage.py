@@ -23,7 +23,7 @@ from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Link, MemoryBus
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import ADMIN, MemoryNetwork
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 HTTP_OK = 200

@@ -19,11 +19,11 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.workflow.authoring.triggers import all_of, any_of, at_time, chain_event
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import all_of, any_of, at_time, chain_event
 
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE)
 TOKEN, BANK = Address(b"\x70" * 20), Address(b"\xba" * 20)

@@ -24,20 +24,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, Chain, ChainLog, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.alarms import Found, encode_found
-from hourglass.workflow.definition import (
-    MAX_STORED_RESULT_BYTES,
-    FailurePolicy,
-    PhaseOptions,
-    WorkflowDefinition,
-)
-from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ChainTime, PhaseIndex
-from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.streams import Latest, encode_stream_result
-from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import (
+from hourglass.workflow.authoring.triggers import (
     any_of,
     approved_by,
     at_block,
@@ -50,6 +37,19 @@ from hourglass.workflow.triggers import (
     price_above,
     result_above,
 )
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.definition import (
+    MAX_STORED_RESULT_BYTES,
+    FailurePolicy,
+    PhaseOptions,
+    WorkflowDefinition,
+)
+from hourglass.workflow.execution.state import PhaseStatus
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ChainTime, PhaseIndex
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.streams.alarms import Found, encode_found
+from hourglass.workflow.streams.latest import Latest, encode_stream_result
 from messages.types import PhaseRequest
 
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE)

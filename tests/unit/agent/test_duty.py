@@ -18,8 +18,8 @@ from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.operator_table import CurveType
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.workflow.aggregator_order import round_leader, round_timeout_s
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.aggregator_order import round_leader, round_timeout_s
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,

@@ -21,14 +21,14 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.authoring.triggers import price_above
+from hourglass.workflow.conditions.trigger_encoding import encode as encode_condition
 from hourglass.workflow.definition import PhaseOptions, TriggerMode
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.aggregator_order import round_leader
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex, ReferenceTimestamp, Round
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.trigger_encoding import encode as encode_condition
-from hourglass.workflow.triggers import price_above
 from messages.types import Observation, Proposal
 
 BEGAN = ChainTime(samples.STARTED_AT - 30)

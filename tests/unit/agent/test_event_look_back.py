@@ -13,7 +13,7 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
 from hourglass.testing.paced_chain import PacedChain
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError
+from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError
 
 HEAD = 50_000_004
 

@@ -30,10 +30,10 @@ from hourglass.chain.calls import Account
 from hourglass.chain.port import PhaseView
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import Attempt, BasisPoints, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.streams.series import TickValue
 from messages.types import Attestation, PhaseRequest
 
 OVER = samples.STARTED_AT + 11 * samples.INTERVAL_S + 25

@@ -15,7 +15,7 @@ from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex
-from hourglass.workflow.series import TickSchedule
+from hourglass.workflow.streams.series import TickSchedule
 
 TRUSTED_S = 60
 NOW = ChainTime(samples.STARTED_AT + 1_000)

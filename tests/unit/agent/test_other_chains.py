@@ -40,7 +40,7 @@ from hourglass.releases.build import build_bundle
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.manifest import Manifest, WorkflowEntry
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
-from hourglass.workflow.chain_reads import ChainReadError, only_declared
+from hourglass.workflow.handler.chain_reads import ChainReadError, only_declared
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 from messages.releases import ReleaseState, ReleaseStatus
 

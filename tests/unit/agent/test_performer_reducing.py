@@ -9,13 +9,13 @@ from performer_work import word
 from agent.performers.reducing import BUILTIN_REDUCERS, apply_builtin_reducer
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.value_codecs import INT, TEXT, TEXTS
 from hourglass.workflow.identifiers import StakeWeight
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.reducers import Weighed
-from hourglass.workflow.series import TickValue, encode_continuous_metadata
-from hourglass.workflow.value_codecs import INT, TEXT, TEXTS
+from hourglass.workflow.reducers.basic import Weighed
+from hourglass.workflow.streams.series import TickValue, encode_continuous_metadata
 
 
 def naming(name: str) -> PhaseDefinition:

@@ -13,7 +13,7 @@ from duty_driver import ME, Operator
 from agent.checks import ChainSnapshot, Rejection, ReportSnapshot
 from agent.verification.pipeline import SigningPermit, verify
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.phases import PhaseType
 
 ROOT = Path(__file__).parents[3]

@@ -7,8 +7,8 @@ import samples
 
 from agent.proposal_conflicts import MAX_CONFLICT_AGE_S, ProposalConflict, ProposalConflicts, SignedProposal
 from hourglass.workflow.identifiers import InputsHash, Round, Tick
-from hourglass.workflow.series import TickSchedule
-from hourglass.workflow.tick_clock import LEAD_S
+from hourglass.workflow.streams.series import TickSchedule
+from hourglass.workflow.streams.tick_clock import LEAD_S
 
 ACCUSED, OTHER = (account.address for account in samples.AGGREGATORS)
 FIRST = SignedProposal(ACCUSED, samples.INPUTS, b"\1" * 32, b"first")

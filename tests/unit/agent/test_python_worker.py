@@ -11,7 +11,7 @@ from agent.performers import python_worker
 from hourglass import Context, Phase, Reducer, Weighed, Workflow, always, median
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.encoding.value_codecs import INT
 
 COMMON: Any = {"operator_set": 1, "threshold": "66.67%", "timeout": 60}
 

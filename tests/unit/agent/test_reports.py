@@ -31,7 +31,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow.definition import UNTIL_FINALIZED
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from messages.types import Attestation, Refusal, ReportRequest
 

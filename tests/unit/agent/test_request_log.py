@@ -12,7 +12,7 @@ from agent.egress.request_log import MAX_REQUEST_LINES, MAX_UNDECLARED_HOSTS, OT
 from agent.egress.requests import Response
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.permissions import Permissions
+from hourglass.workflow.handler.permissions import Permissions
 
 PERMISSIONS = Permissions(("api.example.test", "rare.example.test:443"))
 OK = Response(200, (("Set-Token", "hidden"),), b"hidden")

@@ -12,7 +12,7 @@ from agent.self_check.missed_phases import MissedPhases
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.logs import raw_log
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseStarted
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, OperatorSetId, TxHash
 from messages.types import Refusal
 

@@ -17,19 +17,19 @@ from hourglass.certificate.digests import SignedObservation, observation_digest,
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, ReferenceTimestamp, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import (
+from hourglass.workflow.streams.latest import MAX_STREAM_VALUE_BYTES, StreamValue
+from hourglass.workflow.streams.series import (
     Series,
     TickValue,
     decode_series,
     encode_continuous_metadata,
     max_series_value_bytes,
 )
-from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, StreamValue
-from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
+from hourglass.workflow.streams.tick_clock import LEAD_S, TOLERANCE_S
 from messages.types import Observation, Proposal, proposal_signing_digest
 
 OVER_S = 11 * samples.INTERVAL_S + 25

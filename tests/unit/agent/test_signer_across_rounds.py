@@ -23,8 +23,8 @@ from hourglass.chain.calls import Account
 from hourglass.errors import RefusedError, SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import ChainTime, InputsHash, ReferenceTimestamp, Round, Tick
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation
 
 ROUNDS = (0, 1, FIRST_SPECULATIVE_ROUND - 1, FIRST_SPECULATIVE_ROUND, FIRST_SPECULATIVE_ROUND + 12_345)

@@ -38,14 +38,8 @@ from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import MAX_ROUND_TIMEOUT_S
-from hourglass.workflow.alarms import Found, encode_found
-from hourglass.workflow.definition import TriggerMode
-from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.trigger_conditions import (
+from hourglass.workflow.authoring.triggers import price_above
+from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     AnyOf,
     BlockThreshold,
@@ -56,8 +50,14 @@ from hourglass.workflow.trigger_conditions import (
     ResultDelivered,
     TimeThreshold,
 )
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import price_above
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.definition import TriggerMode
+from hourglass.workflow.execution.aggregator_order import MAX_ROUND_TIMEOUT_S
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import PhaseStatus
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.streams.alarms import Found, encode_found
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 START = samples.STARTED_AT
 DUE = START + 3_000

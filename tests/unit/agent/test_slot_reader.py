@@ -15,10 +15,10 @@ from agent.verification.waits import plan_speculation_deferral
 from hourglass.chain.port import PhaseView
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, TriggerMode
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, InputsHash, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.streams.series import tick_schedule_of
 
 CAREFUL = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE, confirmations=6)
 TRIGGERED = samples.phase(PhaseType.CONDITIONAL, options=PhaseOptions(trigger_mode=TriggerMode.SOURCE))

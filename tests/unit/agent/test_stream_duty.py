@@ -13,11 +13,11 @@ from agent.stream_values import decode_stream_observations, encode_stream_observ
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import ChainTime, Round, StakeWeight, Tick
-from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.streams import (
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import (
     FINAL_MARGIN_S,
     MAX_STREAM_VALUE_BYTES,
     Latest,

@@ -9,11 +9,11 @@ from duty_driver import WAITS, Operator
 from agent.checks import ChainSnapshot
 from agent.signer.port import SigningHistory
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import InputsHash, Round
-from hourglass.workflow.observation_limits import encode_coordination
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.streams.observation_limits import encode_coordination
 from messages.types import Attestation, Observation
 
 METADATA = encode_coordination("tolerance=int256:0%/1 stake_weighted_median", is_large=False)

@@ -25,14 +25,14 @@ from hourglass import (
 )
 from hourglass.errors import ChainError, DefinitionError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_conditions import DynamicCondition
-from hourglass.workflow.trigger_encoding import (
+from hourglass.workflow.conditions.trigger_conditions import DynamicCondition
+from hourglass.workflow.conditions.trigger_encoding import (
     decode,
     decode_filtered_condition,
     encode,
     encode_filtered_condition,
 )
+from hourglass.workflow.phases import PhaseType
 
 MARKET = Address(b"\x3a" * 20)
 RULED, OPEN = call_returns_true(MARKET, "ruled(uint256)", 7), call_returns_true(MARKET, "open()(bool)")

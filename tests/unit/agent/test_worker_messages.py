@@ -18,9 +18,12 @@ from agent.performers.python_messages import (
     parse_hello,
     parse_message,
 )
+from hourglass.workflow.authoring.triggers import any_of, at_time, chain_event
+from hourglass.workflow.conditions.trigger_encoding import (
+    decode_filtered_condition,
+    encode_filtered_condition,
+)
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.trigger_encoding import decode_filtered_condition, encode_filtered_condition
-from hourglass.workflow.triggers import any_of, at_time, chain_event
 
 VALID: list[Message] = [
     {"id": 1, "value": b"value"},

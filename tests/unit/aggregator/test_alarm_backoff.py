@@ -8,13 +8,13 @@ from simulation.keeper_network import keeper
 from aggregator.attempt.alarm_backoff import AlarmBackoff, find_alarm_backoff
 from hourglass.extensions.schedules.contracts.budget import SPARE_STARTS, default_daily_limit
 from hourglass.records.stream_health import is_alarm_uncleared
-from hourglass.workflow.alarms import Found, encode_found
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import ExecutionState, PhaseState
-from hourglass.workflow.history import History
-from hourglass.workflow.schedules import DAY_S
-from hourglass.workflow.streams import StreamValue
-from hourglass.workflow.value_codecs import BOOL, INT, INTS
+from hourglass.workflow.encoding.value_codecs import BOOL, INT, INTS
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.execution.state import ExecutionState, PhaseState
+from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.streams.alarms import Found, encode_found
+from hourglass.workflow.streams.latest import StreamValue
 
 SCHEDULE, OTHER, V1, V2 = b"s" * 20, b"o" * 20, b"1" * 32, b"2" * 32
 TRUE = BOOL.encode(True)

@@ -4,8 +4,12 @@ import pytest
 import samples
 
 from aggregator.console.execution_list import PAGE_SIZE, Search, search_executions
-from hourglass.workflow.events import WorkflowCompleted, WorkflowExecutionStarted, WorkflowRegistered
-from hourglass.workflow.history import History
+from hourglass.workflow.execution.events import (
+    WorkflowCompleted,
+    WorkflowExecutionStarted,
+    WorkflowRegistered,
+)
+from hourglass.workflow.execution.history import History
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, WorkflowId
 
 ORACLE, BRIDGE = WorkflowId(b"\x01" * 32), WorkflowId(b"\x02" * 32)

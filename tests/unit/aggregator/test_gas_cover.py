@@ -20,7 +20,7 @@ from hourglass.chain.port import NO_TRANSACTION
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,

@@ -25,9 +25,9 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.network import memory_network
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
-from hourglass.workflow.events import LoggedEvent, WorkflowCompleted
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowCompleted
+from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 ME, OTHER = Address(b"\1" * 20), Address(b"\2" * 20)

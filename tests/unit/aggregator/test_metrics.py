@@ -24,8 +24,8 @@ from aggregator.work.phases import CLOSED_SESSION_TTL_S, MAX_CLOSED_SESSIONS, Ph
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.monitoring.readiness import CHECK_TIMEOUT_S
 from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp, StakeWeight
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 BUSY, SELDOM = samples.SET, OperatorSetId(samples.SET.avs, 2)
 LATER = ReferenceTimestamp(samples.TIMESTAMP + 1)

@@ -26,10 +26,10 @@ from hourglass.bls.curve import G1Point
 from hourglass.certificate.digests import SignedObservation
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, StakeWeight
-from hourglass.workflow.observation_limits import encode_coordination, observation_limit
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.streams.latest import StreamFormat
+from hourglass.workflow.streams.observation_limits import encode_coordination, observation_limit
+from hourglass.workflow.streams.series import encode_continuous_metadata
 from messages.types import SET_KEY_REVISION, PhaseRequest
 from messages.wire import MAX_MESSAGE_BYTES, decode, encode
 

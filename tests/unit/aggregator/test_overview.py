@@ -7,7 +7,7 @@ import samples
 
 from aggregator.console.formats import EXECUTIONS, INTERRUPTED, PHASES, Icon, phase_display_state
 from aggregator.console.overview import Events, build_gantt_chart
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     ExecutionEvent,
     PhaseCompleted,
     PhaseStarted,
@@ -15,7 +15,7 @@ from hourglass.workflow.events import (
     WorkflowExecutionStarted,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply_event
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus, apply_event
 from hourglass.workflow.identifiers import Attempt, BlockNumber, ChainTime, PhaseIndex, Round, WorkflowId
 
 BEGUN = WorkflowExecutionStarted(samples.EXECUTION, WorkflowId(b"\x01" * 32), samples.OPERATORS[0], b"")

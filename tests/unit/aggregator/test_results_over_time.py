@@ -7,8 +7,9 @@ from aggregator.console.overview import Events
 from aggregator.console.rendering import render_page
 from aggregator.console.results_over_time import MAX_TABLE_ROWS, phase_outcomes, results_over_time
 from hourglass import Context, Workflow
-from hourglass.workflow.events import PhaseCompleted, PhaseTimedOut
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
+from hourglass.workflow.encoding.value_codecs import INT, TEXT
+from hourglass.workflow.execution.events import PhaseCompleted, PhaseTimedOut
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -19,7 +20,6 @@ from hourglass.workflow.identifiers import (
     Round,
     WorkflowId,
 )
-from hourglass.workflow.value_codecs import INT, TEXT
 
 ORACLE, WHO, FIRST = WorkflowId(bytes(32)), Address(bytes(20)), PhaseIndex(0)
 FRAME = {"here": "executions", "head": None, "has_tasks": False, "links": ()}

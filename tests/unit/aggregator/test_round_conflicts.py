@@ -25,9 +25,9 @@ from aggregator.round_conflicts import MAX_BYTES_PER_OPERATOR, MAX_SUSPECTS, Rou
 from hourglass.certificate.evidence import Equivocation
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 BEFORE_TABLE = ChainTime(samples.TIMESTAMP - 1)
 ALL_COMMITTED = dict.fromkeys(samples.OPERATORS, BEFORE_TABLE)

@@ -37,7 +37,7 @@ from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.ticks import verify_tick_signatures
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, Round, Tick
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.streams.series import TickValue
 from messages.types import (
     Attestation,
     Observation,

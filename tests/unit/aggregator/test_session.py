@@ -36,7 +36,9 @@ from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import round_leader, round_timeout_s, submission_order
+from hourglass.workflow.authoring.triggers import delivered
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.execution.aggregator_order import round_leader, round_timeout_s, submission_order
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -50,8 +52,6 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import delivered
 from messages.types import PhaseRequest, Proposal
 
 ADDRESSES = tuple(one.address for one in samples.AGGREGATORS)

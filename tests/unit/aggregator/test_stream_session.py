@@ -34,11 +34,11 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime, Round, Tick
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import FINAL_MARGIN_S, RETAINED_TICKS, StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import FINAL_MARGIN_S, RETAINED_TICKS, StreamFormat, StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 from messages.types import PhaseRequest
 
 FIRST = samples.AGGREGATORS[0].address

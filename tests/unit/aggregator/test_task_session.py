@@ -40,7 +40,7 @@ from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
 from hourglass.chain.tasks.as_phase import task_to_phase_definition
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, ChainTime, StakeWeight
 
 ADDRESSES = tuple(one.address for one in samples.AGGREGATORS)

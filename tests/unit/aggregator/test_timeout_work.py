@@ -15,7 +15,7 @@ from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, TxHash
 
 SLOT = samples.OBSERVATION_SLOT

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from aggregator.console.attempt_view import format_difference, highlight_difference
 from hourglass.records.result_text import decode_for_display
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.encoding.value_codecs import INT
 
 
 @given(st.text(max_size=100), st.text(max_size=100))

@@ -17,7 +17,7 @@ from hourglass.chain.timelock import ZERO_WORD, Operation, Timelock
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 
 DAY_S, DAY, RANGE_LIMIT, LAUNCH = 86_400, 5 * 86_400, 10_000, 40_000_000

@@ -17,14 +17,14 @@ from hourglass.avs.offences import (
     kinds_of,
     rule_of,
 )
-from hourglass.workflow import abi
-from hourglass.workflow.alarms import Found, encode_found
+from hourglass.workflow.authoring.triggers import at_time
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.reducers import stake_weighted_median
-from hourglass.workflow.series import Series, encode_series
-from hourglass.workflow.streams import Latest, encode_stream_result
-from hourglass.workflow.triggers import at_time
+from hourglass.workflow.reducers.basic import stake_weighted_median
+from hourglass.workflow.streams.alarms import Found, encode_found
+from hourglass.workflow.streams.latest import Latest, encode_stream_result
+from hourglass.workflow.streams.series import Series, encode_series
 
 PHASE = {"operator_set": 1, "threshold": "66.67%", "timeout": "1h"}
 STREAM = {"interval": "12s", "keep": "latest"}

@@ -12,8 +12,8 @@ from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import decode_evidence, encode_evidence
 from hourglass.errors import DecodeError, RefusedError
 from hourglass.reasons import Reason
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import InputsHash, ReferenceTimestamp, Round
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 
 def rejection(evidence: Equivocation) -> str:

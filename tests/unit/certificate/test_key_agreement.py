@@ -12,8 +12,8 @@ import samples
 
 from hourglass.certificate.key_agreement import KeyAgreement
 from hourglass.certificate.keyed_reduction import Report, could_gain_key, reduce_keyed
-from hourglass.workflow.keyed.observations import KEYED, KeyedObservation, decode_vector
-from hourglass.workflow.tolerance import Distance
+from hourglass.workflow.reducers.tolerance import Distance
+from hourglass.workflow.streams.keyed.observations import KEYED, KeyedObservation, decode_vector
 
 ALL = frozenset(range(5))
 SUBSETS = [frozenset(chosen) for size in range(6) for chosen in combinations(ALL, size)]

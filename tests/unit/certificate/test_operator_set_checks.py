@@ -30,8 +30,9 @@ from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.chain_under_test import MAIN_SET_ID, operator_rows
 from hourglass.testing.chain_under_test import build_phase_definition as phase_of
+from hourglass.workflow.authoring.triggers import at_time
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Severity
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,
@@ -40,11 +41,10 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     StakeWeight,
 )
-from hourglass.workflow.observation_limits import encode_coordination
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import at_time
+from hourglass.workflow.review.definition_warnings import Severity
+from hourglass.workflow.streams.observation_limits import encode_coordination
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 PUBLISHED, NOW = ReferenceTimestamp(1_000_000), ChainTime(1_000_100)
 WEIGHTS = ((10,), (20,), (30,), (40,), (50,))

@@ -12,7 +12,7 @@ from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.errors import RefusedError
 from hourglass.workflow.identifiers import Address, Attempt, BasisPoints, ChainTime, PhaseIndex, Round, Tick
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
 
 SOURCE = StreamSource(
     samples.CHAIN_ID, samples.MACHINE, Address(b"\xcc" * 20), "ticker", PhaseIndex(0), b"ETH", samples.SET

@@ -15,7 +15,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.chain.fees.tokens import ERC20
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 MACHINE, OTHER, ACCOUNT, TIMELOCK = (Address(bytes([number]) * 20) for number in (1, 2, 3, 4))

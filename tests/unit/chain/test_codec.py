@@ -36,7 +36,7 @@ from hourglass.workflow.definition import (
     TriggerMode,
     WorkflowDefinition,
 )
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     ConditionalTriggerActivated,
     PhaseFailed,
     PhaseFellBack,

@@ -8,7 +8,7 @@ import pytest
 from hourglass.chain.contract_errors import REASONS, reason_for_contract_error
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 
 STATUS_ERRORS = {"PhaseNotActive", "ExecutionNotRunning"}
 FOR_ADMINS_ONLY = {

@@ -34,7 +34,7 @@ from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import (
     SETTLED_DEPTH,
     Address,

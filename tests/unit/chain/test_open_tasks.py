@@ -19,9 +19,9 @@ from hourglass.chain.tasks.as_phase import (
 )
 from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskCreated, TaskEvent, TaskHash, TaskStatus, TaskVerified, TaskView
-from hourglass.workflow.events import MAX_REWIND_BLOCKS
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
-from hourglass.workflow.history import RewindError
+from hourglass.workflow.execution.events import MAX_REWIND_BLOCKS
+from hourglass.workflow.execution.history import RewindError
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, BlockNumber, ChainTime, Round
 from hourglass.workflow.phases import PLANS, PhaseType
 

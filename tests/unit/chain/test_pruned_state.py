@@ -37,7 +37,7 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.full_node import KEPT_STATES, serve_full_node
-from hourglass.workflow.chain_reads import ChainReadError
+from hourglass.workflow.handler.chain_reads import ChainReadError
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId
 from messages.releases import ReleaseState, ReleaseStatus
 

@@ -11,7 +11,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import build_mock_contracts
-from hourglass.workflow.chain_reads import ContractError
+from hourglass.workflow.handler.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address, to_address
 from hourglass.workflow.starting_event import (
     EXTENDED_TOPIC_COUNT,

@@ -7,10 +7,10 @@ import pytest
 from hourglass import approved_by, contract_approval
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.chain.approvals import MAX_CHECKS_PER_ACCOUNT, RECOVERIES_PER_STEP, verified_approvals
-from hourglass.workflow import abi
-from hourglass.workflow.approval_encoding import CURVE_ORDER, normalize_signature
+from hourglass.workflow.conditions.approval_encoding import CURVE_ORDER, normalize_signature
+from hourglass.workflow.conditions.trigger_rules import build_trigger_data
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, Digest
-from hourglass.workflow.trigger_rules import build_trigger_data
 
 SECRET, DIGEST = b"\x31" * 32, Digest(b"\x01" * 32)
 TEAM, BOARD, UNLISTED = (Address(bytes([number]) * 20) for number in (1, 2, 3))

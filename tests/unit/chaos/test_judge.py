@@ -9,8 +9,8 @@ from e2e.chaos.story import story, true_value
 
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

@@ -32,8 +32,8 @@ OF_ATTEMPTS = frozenset(
         "hourglass.certificate.certification",
         "hourglass.chain.tables.bn254",
         "hourglass.records.timeline",
-        "hourglass.workflow.authoring",
-        "hourglass.workflow.triggers",
+        "hourglass.workflow.authoring.workflow",
+        "hourglass.workflow.authoring.triggers",
         "messages",
     }
 )
@@ -96,7 +96,11 @@ async def test_the_list_of_commands_loads_none_of_them() -> None:
 
 async def test_the_help_of_a_group_loads_no_work_of_its_commands() -> None:
     modules, _ = await loaded("workflow", "--help")
-    assert {"hourglass.chain.client", "hourglass.workflow.authoring", "hourglass.client"} & modules == set()
+    assert {
+        "hourglass.chain.client",
+        "hourglass.workflow.authoring.workflow",
+        "hourglass.client",
+    } & modules == set()
 
 
 @pytest.mark.parametrize("command", ["devkit", "export", "keys", "logs", "status", "why", "workflow"])

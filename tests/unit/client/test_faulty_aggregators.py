@@ -18,8 +18,8 @@ from web_server import listening
 from hourglass import Context, Workflow, key_id
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.operations import streaming
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 RESPONSES: dict[str, dict[str, Any]] = {
     "long line": {"body": b"data: " + b"x" * 3_000_000 + b"\n\n"},

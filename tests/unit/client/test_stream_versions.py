@@ -8,7 +8,7 @@ from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.operations import streaming
 from hourglass.operations.streaming import _LatestValue
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Attempt, ChainTime, Round, Tick
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
 
 
 async def accepted(*arrivals: tuple[int, int]) -> list[tuple[int, int]]:

@@ -21,7 +21,7 @@ from hourglass.certificate.digests import (
     triggered_inputs_hash,
 )
 from hourglass.workflow.identifiers import PhaseIndex, Tick
-from hourglass.workflow.series import TickValue, build_series, encode_series
+from hourglass.workflow.streams.series import TickValue, build_series, encode_series
 from messages.subjects import STREAMS, TASK_VERB, VERB_OF
 from messages.types import PhaseRequest
 from messages.wire import KINDS, encode

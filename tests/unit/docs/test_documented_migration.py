@@ -16,7 +16,7 @@ from hourglass.cli.app import app
 from hourglass.cli.devkit.call import VERBS
 from hourglass.cli.devkit.context import ProjectSettings
 from hourglass.reasons import Reason
-from hourglass.workflow import events
+from hourglass.workflow.execution import events
 
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs" / "from-hourglass.md").read_text("utf-8")

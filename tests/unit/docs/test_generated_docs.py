@@ -13,9 +13,9 @@ from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
 
 import hourglass
+from hourglass.workflow.conditions.trigger_conditions import CallReturnsTrue, ResultDelivered
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.reducers import Reducer
-from hourglass.workflow.trigger_conditions import CallReturnsTrue, ResultDelivered
+from hourglass.workflow.reducers.basic import Reducer
 
 ROOT = Path(__file__).parents[3]
 DOCS = ROOT / "docs"

@@ -35,7 +35,7 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.series import MAX_TICKS
+from hourglass.workflow.streams.series import MAX_TICKS
 from messages.subjects import Subject, check_subject, requests_filter, subject_of
 from messages.types import (
     Attestation,

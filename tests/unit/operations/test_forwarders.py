@@ -20,9 +20,9 @@ from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import write_addresses
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.story import calldata
-from hourglass.workflow.abi import encode
-from hourglass.workflow.definition_warnings import Severity
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.review.definition_warnings import Severity
 
 TARGET, POOL = Address(b"\x71" * 20), Address(b"\x72" * 20)
 UPKEEP = keccak(b"performUpkeep(bytes)")[:4]

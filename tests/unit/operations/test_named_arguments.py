@@ -19,7 +19,7 @@ from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import write_project
 from hourglass.testing.network import memory_network
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 
 ETHER = 10**18
 AGE = "    subscription: {max_result_age: 10m}\n"

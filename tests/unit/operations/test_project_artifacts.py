@@ -11,7 +11,7 @@ from hourglass.errors import ConfigError
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.settings import load_project
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address
 
 HOLDER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"

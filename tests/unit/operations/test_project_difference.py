@@ -11,7 +11,7 @@ from hourglass.extensions.schedules.contracts.event_names import describe_filter
 from hourglass.operations.declared.trigger_diff import Declared, Trigger, Undeclared, compare
 from hourglass.operations.releases import removed
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 
 DECLARED, MANUAL = ScheduleMark.DECLARED, ScheduleMark.MANUAL
 

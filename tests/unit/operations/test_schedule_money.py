@@ -7,7 +7,7 @@ import pytest
 from hourglass import Context, Workflow
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations.schedules.funding import expected_starts_per_day, funding_warnings
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 
 GWEI, ETHER = 10**9, 10**18
 START = ETHER // 1000

@@ -6,7 +6,7 @@ from typing import Any
 from samples import DEADLINE, EXECUTION, INPUTS, PAYLOAD, STARTED, phase
 
 from hourglass.records.attempt_events import AttemptEvents, PhaseInputs, reconstruct_attempts
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     ConditionalTriggerActivated,
     LoggedEvent,
     PhaseCompleted,

@@ -16,7 +16,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.records.chain import EndedAttemptReader
 from hourglass.records.event_log import EventLog
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainTime,

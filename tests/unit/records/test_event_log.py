@@ -14,7 +14,7 @@ from hourglass.records.event_log import REORG_DEPTH, EventLog
 from hourglass.records.sources import Sources
 from hourglass.records.timeline_reader import read_timeline
 from hourglass.testing.chain_under_test import ONE_PHASE, open_memory_chain
-from hourglass.workflow.events import LoggedEvent, PhaseTimedOut
+from hourglass.workflow.execution.events import LoggedEvent, PhaseTimedOut
 from hourglass.workflow.identifiers import Attempt, BlockNumber, ChainTime, PhaseIndex, TxHash
 
 

@@ -11,7 +11,7 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, list_executions
 from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, open_memory_chain
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId
 
 BLOCKS = 1_000_000

@@ -9,7 +9,7 @@ from samples import DEADLINE, EXECUTION, OPERATORS, STARTED, STARTED_AT, phase
 from hourglass.cli.executions.phase_tree import build_phase_tree
 from hourglass.records.phase_rows import phase_rows
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.execution import ExecutionState, apply_event
+from hourglass.workflow.execution.state import ExecutionState, apply_event
 from hourglass.workflow.identifiers import ChainTime, WorkflowId
 
 NOT_BEGUN = ExecutionState(EXECUTION, WorkflowId(bytes(32)), OPERATORS[0], b"")

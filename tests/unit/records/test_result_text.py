@@ -6,9 +6,9 @@ from hypothesis import strategies as st
 
 from hourglass.certificate.slots import MAX_TASK_BYTES
 from hourglass.records.result_text import decode_for_display
+from hourglass.workflow.encoding.value_codecs import BYTES_LIST, INT, INTS, TEXTS
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.series import Series, TickValue, encode_series
-from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXTS
+from hourglass.workflow.streams.series import Series, TickValue, encode_series
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,7 @@ from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Tick
 from hourglass.workflow.phases import PhaseType
 from messages.subjects import (

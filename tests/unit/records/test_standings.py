@@ -35,10 +35,10 @@ from hourglass.records.bus_answers import MAX_DIGESTS_PER_OPERATOR
 from hourglass.records.participation_record import strip_message
 from hourglass.records.scores import compute_scores
 from hourglass.records.standings import Latency, ParticipationOutcome, classify_attempt, classify_attempts
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import InputsHash, ReferenceTimestamp, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import Series, TickValue, encode_series
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.streams.series import Series, TickValue, encode_series
 from messages.wire import Message
 
 CERTIFIED = attempt((0, 1))

@@ -13,12 +13,12 @@ from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.status_answers import known_ticks, merge_attempt_responses
 from hourglass.records.verdict import Verdict, add_tick_verdicts, explain
 from hourglass.records.verdict_text import VerdictText, format_tick_numbers
-from hourglass.workflow import abi
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import Series, TickValue, encode_continuous_metadata, encode_series
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.streams.series import Series, TickValue, encode_continuous_metadata, encode_series
 
 NAMES = {str(who): f"operator-{number}" for number, who in enumerate(OPERATORS, start=1)}
 INTERVAL_S = 60

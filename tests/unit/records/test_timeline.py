@@ -37,7 +37,9 @@ from hourglass.records.timeline import (
     message_to_entry,
     snapshots_to_entries,
 )
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseTimedOut, WorkflowRegistered
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, PhaseTimedOut, WorkflowRegistered
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
     Attempt,
     BlockNumber,
@@ -48,9 +50,7 @@ from hourglass.workflow.identifiers import (
     TxHash,
     WorkflowId,
 )
-from hourglass.workflow.series import TickValue
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.streams.series import TickValue
 
 NAMES = {str(OPERATORS[0]): "operator-1"}
 OTHER = ExecutionId(b"\x0a" * 32)

@@ -12,7 +12,8 @@ from hourglass import Context, Workflow
 from hourglass.common.keccak import keccak
 from hourglass.records.abi_values import MAX_WORDS, format_abi_values
 from hourglass.records.typed_results import decode_payload, decode_result, format_scaled
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.starting_event import (
     AwaitedResult,
@@ -20,8 +21,7 @@ from hourglass.workflow.starting_event import (
     encode_event_payload,
     encode_result_log_data,
 )
-from hourglass.workflow.streams import Latest, StreamFormat, StreamValue, encode_stream_result
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.streams.latest import Latest, StreamFormat, StreamValue, encode_stream_result
 
 WALLET, HASH, NOW = Address(b"\xc0" * 20), keccak(b""), ChainTime(1_790_000_000)
 STREAM: dict[str, Any] = {

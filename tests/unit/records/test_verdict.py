@@ -25,14 +25,14 @@ from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.status_answers import merge_attempt_responses
 from hourglass.records.verdict import Verdict, explain
 from hourglass.records.verdict_text import VerdictText
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.conditions.trigger_conditions import Always
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, ChainTime, Digest, Round, StakeWeight
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.trigger_conditions import Always
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 NAMES = {str(who): f"operator-{number}" for number, who in enumerate(OPERATORS, start=1)}
 A, B = "0x" + "aa" * 32, "0x" + "bb" * 32

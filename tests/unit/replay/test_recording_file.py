@@ -24,7 +24,7 @@ from hourglass.replay.recording_file import (
     wrap_content,
 )
 from hourglass.replay.replaying import replay, replay_definition
-from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted
 from messages.types import Attestation, Proposal
 from messages.wire import Message
 

@@ -10,7 +10,7 @@ from eth_abi.abi import encode as reference
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from hourglass.workflow.abi import MAX_DECODED_BYTES, decode, decode_leniently, encode
+from hourglass.workflow.encoding.abi import MAX_DECODED_BYTES, decode, decode_leniently, encode
 from hourglass.workflow.identifiers import Address
 
 SINGLE: dict[str, st.SearchStrategy[Any]] = {

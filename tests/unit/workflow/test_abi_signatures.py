@@ -8,7 +8,11 @@ from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.abi_signatures import describe_revert, parse_event_signature, parse_function_signature
+from hourglass.workflow.encoding.abi_signatures import (
+    describe_revert,
+    parse_event_signature,
+    parse_function_signature,
+)
 from hourglass.workflow.identifiers import Address
 
 HOLDER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"

@@ -13,10 +13,10 @@ from hourglass import Address, Context, Workflow, contract, contract_address
 from hourglass.project.contract_addresses import unrecorded_lookups
 from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow import identifiers
-from hourglass.workflow.abi_signatures import parse_function_signature
-from hourglass.workflow.chain_reads import Transaction
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.value_codecs import decode_struct, encode_struct, value_type_of
+from hourglass.workflow.handler.chain_reads import Transaction
 from hourglass.workflow.starting_event import StartingEvent
-from hourglass.workflow.value_codecs import decode_struct, encode_struct, value_type_of
 
 # The lower address has the higher checksummed text, so an order by text fails.
 LOW, HIGH = (bytes.fromhex(digits * 20) for digits in ("aa", "cc"))

@@ -5,7 +5,12 @@ import samples
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.aggregator_order import round_at, round_leader, round_timeout_s, submission_order
+from hourglass.workflow.execution.aggregator_order import (
+    round_at,
+    round_leader,
+    round_timeout_s,
+    submission_order,
+)
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 
 addresses = st.lists(st.binary(min_size=20, max_size=20).map(Address), min_size=1, max_size=6, unique=True)

@@ -30,12 +30,12 @@ from hourglass import (
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import DefinitionError
 from hourglass.testing.handlers import context_for
+from hourglass.workflow.conditions.trigger_conditions import DynamicCondition
+from hourglass.workflow.conditions.trigger_encoding import decode, encode
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, TriggerMode
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import Series, decode_continuous_metadata, max_series_value_bytes
-from hourglass.workflow.trigger_conditions import DynamicCondition
-from hourglass.workflow.trigger_encoding import decode, encode
+from hourglass.workflow.streams.series import Series, decode_continuous_metadata, max_series_value_bytes
 
 SEED = json.loads(
     (Path(__file__).parents[2] / "conformance" / "data" / "seed_workflow_encodings.json").read_text()

@@ -26,9 +26,9 @@ from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import MAX_OPEN_SINGLE_CALLS, RemoteChainSource, serve_chain_read
 from hourglass.runtime.request_queue import RequestQueue
 from hourglass.testing.handlers import context_for, logged
-from hourglass.workflow import abi
-from hourglass.workflow.abi_signatures import parse_function_signature
-from hourglass.workflow.contract_strings import bytes_to_text
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.contract_strings import bytes_to_text
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 POOL, BASE = Address(b"\x70" * 20), 8453

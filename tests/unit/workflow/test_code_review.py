@@ -5,7 +5,7 @@ from types import ModuleType
 
 import pytest
 
-from hourglass.workflow.code_review.review import CodeFinding, review_code
+from hourglass.workflow.review.code_review.review import CodeFinding, review_code
 
 FILE = "/author/workflow.py"
 HEAD = """

@@ -17,8 +17,8 @@ from hourglass import Call, Consumer, Context, Contract, Workflow, contract
 from hourglass.errors import DefinitionError
 from hourglass.project import contract_addresses
 from hourglass.testing.handlers import context_for, logged
-from hourglass.workflow.abi_signatures import parse_function_signature
-from hourglass.workflow.value_codecs import value_type_of
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.value_codecs import value_type_of
 
 VAULT, USER = "0x" + "70" * 20, "0x" + "a1" * 20
 LENDER = """

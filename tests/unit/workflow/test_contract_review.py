@@ -9,11 +9,11 @@ from hourglass import Context, Workflow, call_returns_true, chain_event, contrac
 from hourglass.errors import DefinitionError
 from hourglass.settings.abi_values import build_calldata
 from hourglass.testing.handlers import context_for
-from hourglass.workflow.abi_signatures import parse_event_signature
-from hourglass.workflow.code_review.review import review_code
-from hourglass.workflow.definition_warnings import find_definition_warnings
-from hourglass.workflow.log_filters import matches_topics
-from hourglass.workflow.topics import from_stored_filter
+from hourglass.workflow.encoding.abi_signatures import parse_event_signature
+from hourglass.workflow.encoding.log_filters import matches_topics
+from hourglass.workflow.encoding.topics import from_stored_filter
+from hourglass.workflow.review.code_review.review import review_code
+from hourglass.workflow.review.definition_warnings import find_definition_warnings
 
 VAULT, USER, ZERO = "0x" + "70" * 20, "0x" + "a1" * 20, "0x" + "00" * 20
 PAID = "event Paid(uint256 amount, address indexed to, string indexed memo)"

@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from hourglass.workflow.contract_strings import bytes_to_text, text_to_bytes
-from hourglass.workflow.value_codecs import value_type_of
+from hourglass.workflow.encoding.contract_strings import bytes_to_text, text_to_bytes
+from hourglass.workflow.encoding.value_codecs import value_type_of
 
 PIECES = [
     b"a",

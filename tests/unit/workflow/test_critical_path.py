@@ -5,11 +5,11 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.critical_path import max_duration_s, min_duration_s, worst_case_windows
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.identifiers import BasisPoints, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
+from hourglass.workflow.review.critical_path import max_duration_s, min_duration_s, worst_case_windows
+from hourglass.workflow.streams.series import encode_continuous_metadata
 from hourglass.workflow.validation import validate
 
 

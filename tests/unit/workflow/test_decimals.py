@@ -10,11 +10,11 @@ from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
-from hourglass.workflow.decimals import decimals_of, scale, unscale
-from hourglass.workflow.phase_tolerance import tolerance_of
+from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.release import with_release
-from hourglass.workflow.series import decode_continuous_metadata
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.streams.decimals import decimals_of, scale, unscale
+from hourglass.workflow.streams.phase_tolerance import tolerance_of
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 TERMS = {"operator_set": 1, "threshold": "66.67%", "timeout": "1h"}
 STREAM = TERMS | {"interval": "1s", "keep": "latest"}

@@ -19,11 +19,11 @@ from hourglass import (
 )
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import DefinitionError
+from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import ContinuousPlan, decode_continuous_metadata
-from hourglass.workflow.trigger_encoding import decode
+from hourglass.workflow.streams.series import ContinuousPlan, decode_continuous_metadata
 
 
 async def whole(ctx: Context) -> int:

@@ -36,10 +36,10 @@ from hourglass import (
     weighted_vote,
     weighted_vote_with,
 )
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.context import NoResultError
-from hourglass.workflow.definition_warnings import Finding, Severity, find_definition_warnings
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.handler.context import NoResultError
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.review.definition_warnings import Finding, Severity, find_definition_warnings
 
 ALICE = "0x" + "a1" * 20
 

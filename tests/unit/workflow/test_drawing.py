@@ -10,6 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from hourglass.workflow.authoring.triggers import approved_by, price_above
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import (
     FailurePolicy,
     PhaseDefinition,
@@ -17,19 +19,17 @@ from hourglass.workflow.definition import (
     TriggerMode,
     WorkflowDefinition,
 )
-from hourglass.workflow.drawing.diagram import (
+from hourglass.workflow.identifiers import Address, BasisPoints, PhaseIndex
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.review.drawing.diagram import (
     build_drawing,
     format_duration,
     format_threshold,
     render_mermaid,
 )
-from hourglass.workflow.drawing.layout import Box, Layout, assign_layers, lay_out
-from hourglass.workflow.drawing.svg import MAX_CELLS, render_svg
-from hourglass.workflow.identifiers import Address, BasisPoints, PhaseIndex
-from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.triggers import approved_by, price_above
+from hourglass.workflow.review.drawing.layout import Box, Layout, assign_layers, lay_out
+from hourglass.workflow.review.drawing.svg import MAX_CELLS, render_svg
+from hourglass.workflow.streams.series import encode_continuous_metadata
 from hourglass.workflow.validation import validate
 
 SVG = "{http://www.w3.org/2000/svg}"

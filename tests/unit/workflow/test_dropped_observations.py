@@ -25,10 +25,10 @@ from hourglass import (
 )
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.observation_limits import encode_coordination
+from hourglass.workflow.encoding.value_codecs import BYTES, INT, value_type_of
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.streams import StreamValue
-from hourglass.workflow.value_codecs import BYTES, INT, value_type_of
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.observation_limits import encode_coordination
 
 TERMS: dict[str, Any] = {"operator_set": 1, "threshold": "66.67%", "timeout": "1h"}
 TRIPLE = by_element(stake_weighted_median, length=3)

@@ -20,7 +20,7 @@ from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.operations.arguments import parse_duration_option
 from hourglass.workflow.durations import parse_duration
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 
 READERS: dict[str, Any] = {
     "decorator": lambda text: moved_by("1%", or_older_than=text).heartbeat_s,

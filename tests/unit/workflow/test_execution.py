@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, WorkflowDefinition
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     MAX_REWIND_BLOCKS,
     ConditionalTriggerActivated,
     PhaseCompleted,
@@ -25,7 +25,8 @@ from hourglass.workflow.events import (
     WorkflowExecutionStarted,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import (
+from hourglass.workflow.execution.history import History
+from hourglass.workflow.execution.state import (
     EXECUTION_TRANSITIONS,
     TRANSITIONS,
     ExecutionState,
@@ -36,7 +37,6 @@ from hourglass.workflow.execution import (
     startable_phases,
     status_at,
 )
-from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import (
     Attempt,
     BlockNumber,

@@ -7,7 +7,7 @@ import pytest
 from hourglass import Context, Reducer, Series, Weighed, Workflow, stake_weighted_median
 from hourglass.errors import HandlerError
 from hourglass.testing.handlers import agreed, context_for
-from hourglass.workflow.context import NoResultError
+from hourglass.workflow.handler.context import NoResultError
 from hourglass.workflow.identifiers import StakeWeight, Tick
 
 workflow = Workflow("w")

@@ -7,10 +7,10 @@ from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import StakeWeight
-from hourglass.workflow.merkle import merkle_proof, merkle_root, merkle_root_of
-from hourglass.workflow.reducers import Weighed
+from hourglass.workflow.reducers.basic import Weighed
+from hourglass.workflow.reducers.merkle import merkle_proof, merkle_root, merkle_root_of
 
 VALUES = st.lists(st.binary(max_size=70), min_size=1, max_size=20)
 

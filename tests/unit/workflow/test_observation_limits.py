@@ -18,14 +18,14 @@ from hourglass.errors import DefinitionError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import StakeWeight
-from hourglass.workflow.observation_limits import (
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.release import phase_with_release
+from hourglass.workflow.streams.observation_limits import (
     LARGE_PREFIX,
     encode_coordination,
     has_room_for_certificates,
     observation_limit,
 )
-from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.release import phase_with_release
 from messages import wire
 from messages.types import Observation
 

@@ -9,8 +9,12 @@ from itertools import islice
 import pytest
 from cronsim import CronSim
 
-from hourglass.workflow.occurrences import NextOccurrence, find_due_occurrence, next_occurrence_after
-from hourglass.workflow.schedules import UNLIMITED_RUNS, Cron, Schedule, build_schedule
+from hourglass.workflow.schedules.occurrences import (
+    NextOccurrence,
+    find_due_occurrence,
+    next_occurrence_after,
+)
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Cron, Schedule, build_schedule
 
 HOUR = 3_600
 START = 1_700_000_000

@@ -8,9 +8,9 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.encoding.value_codecs import encode_by_runtime_type
 from hourglass.workflow.identifiers import StakeWeight
-from hourglass.workflow.merkle import merkle_root
-from hourglass.workflow.reducers import (
+from hourglass.workflow.reducers.basic import (
     Reducer,
     Weighed,
     concatenation,
@@ -29,8 +29,8 @@ from hourglass.workflow.reducers import (
     trimmed_mean,
     union,
 )
-from hourglass.workflow.value_codecs import encode_by_runtime_type
-from hourglass.workflow.votes import vote_counts, weighted_vote, weighted_vote_with
+from hourglass.workflow.reducers.merkle import merkle_root
+from hourglass.workflow.reducers.votes import vote_counts, weighted_vote, weighted_vote_with
 
 INTEGERS = st.integers(-(2**255), 2**255 - 1) | st.integers(-3, 3)
 LISTS = st.lists(st.integers(-2, 2), max_size=4)

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from hourglass.workflow.encoding.value_codecs import BYTES_LIST, INTS, TEXTS
 from hourglass.workflow.identifiers import StakeWeight
-from hourglass.workflow.reducers import Weighed, concatenation, intersection, union
-from hourglass.workflow.value_codecs import BYTES_LIST, INTS, TEXTS
+from hourglass.workflow.reducers.basic import Weighed, concatenation, intersection, union
 
 LISTS = (
     st.lists(st.lists(st.integers(-3, 3), max_size=5), min_size=1, max_size=5)

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.workflow.identifiers import StakeWeight
-from hourglass.workflow.reducers import Reducer, Weighed, mean, stake_weighted_mean, total, trimmed_mean
+from hourglass.workflow.reducers.basic import Reducer, Weighed, mean, stake_weighted_mean, total, trimmed_mean
 
 LARGEST = 2**255 - 1
 SMALLEST = -(2**255)

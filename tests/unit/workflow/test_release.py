@@ -8,12 +8,16 @@ from agent.performers.reducing import apply_builtin_reducer
 from hourglass import Context, Workflow
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import DefinitionError, HandlerError
-from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import BasisPoints
 from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.release import release_of, with_release
-from hourglass.workflow.series import decode_continuous_metadata, encode_continuous_metadata, tick_schedule_of
+from hourglass.workflow.streams.series import (
+    decode_continuous_metadata,
+    encode_continuous_metadata,
+    tick_schedule_of,
+)
 from hourglass.workflow.validation import validate
 
 FIRST, SECOND = bytes(range(32)), bytes(32)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.workflow.schedules import (
+from hourglass.workflow.schedules.terms import (
     DAY_S,
     RecentSpending,
     build_schedule,

@@ -6,7 +6,7 @@ import pytest
 
 from hourglass import Workflow
 from hourglass.errors import DefinitionError
-from hourglass.workflow.schedules import Cron, Overlap, build_schedule
+from hourglass.workflow.schedules.terms import Cron, Overlap, build_schedule
 
 
 @pytest.mark.parametrize(

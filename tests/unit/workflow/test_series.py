@@ -14,9 +14,10 @@ from vectors import load, raw
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import MAX_RESULT_BYTES
+from hourglass.workflow.encoding.value_codecs import BOOL, BYTES, INT, INTS, TEXT, ValueType
 from hourglass.workflow.identifiers import StakeWeight, Tick
-from hourglass.workflow.reducers import Weighed, identical
-from hourglass.workflow.series import (
+from hourglass.workflow.reducers.basic import Weighed, identical
+from hourglass.workflow.streams.series import (
     MAX_TICKS,
     ContinuousPlan,
     Series,
@@ -29,7 +30,6 @@ from hourglass.workflow.series import (
     series_codec,
     tick_schedule_of,
 )
-from hourglass.workflow.value_codecs import BOOL, BYTES, INT, INTS, TEXT, ValueType
 
 SERIES_ABI = ["uint32", "uint32", "bool", "uint256", "bytes[]"]
 

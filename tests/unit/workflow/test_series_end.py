@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from hourglass.workflow.definition import MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import ChainTime, Tick
-from hourglass.workflow.series import (
+from hourglass.workflow.streams.series import (
     MAX_TICKS,
     TickSchedule,
     TickValue,

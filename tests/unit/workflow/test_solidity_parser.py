@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from hourglass.workflow.abi_json import read_declarations
-from hourglass.workflow.solidity_parser import parse_declarations
+from hourglass.workflow.encoding.abi_json import read_declarations
+from hourglass.workflow.encoding.solidity_parser import parse_declarations
 
 ROOT = Path(__file__).parents[3]
 SOURCE = """

@@ -27,9 +27,9 @@ from hourglass import (
     weighted_vote_with,
 )
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
+from hourglass.workflow.authoring.stake_tolerance import ManipulationMethod, StakeTolerance, stake_tolerance
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
-from hourglass.workflow.series import has_stop_majority
-from hourglass.workflow.stake_tolerance import ManipulationMethod, StakeTolerance, stake_tolerance
+from hourglass.workflow.streams.series import has_stop_majority
 
 ROOT = Path(__file__).parents[3]
 ETHER = 10**18

@@ -7,9 +7,9 @@ from hourglass.chain.codec import load_contract
 from hourglass.errors import DefinitionError
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.workflow.authoring.triggers import chain_event
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.trigger_conditions import ChainEvent
-from hourglass.workflow.triggers import chain_event
 
 TOKEN = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
 TRANSFER = "Transfer(address,address,uint256)"

@@ -10,15 +10,7 @@ from hypothesis import strategies as st
 from hourglass import Context, Latest, Workflow, delivered, majority, moved_by, reducer
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import ChainTime, Tick
-from hourglass.workflow.series import (
-    MAX_STREAM_TICKS,
-    TickValue,
-    decode_certified_value,
-    decode_continuous_metadata,
-    encode_continuous_metadata,
-    tick_schedule_of,
-)
-from hourglass.workflow.streams import (
+from hourglass.workflow.streams.latest import (
     FINAL_MARGIN_S,
     HEADER_BYTES,
     MAX_STREAM_VALUE_BYTES,
@@ -26,6 +18,14 @@ from hourglass.workflow.streams import (
     decode_stream_result,
     encode_final_stream_result,
     encode_stream_result,
+)
+from hourglass.workflow.streams.series import (
+    MAX_STREAM_TICKS,
+    TickValue,
+    decode_certified_value,
+    decode_continuous_metadata,
+    encode_continuous_metadata,
+    tick_schedule_of,
 )
 from hourglass.workflow.validation import MAX_TIMEOUT_S, validate
 
@@ -246,8 +246,8 @@ def test_an_empty_value_is_one() -> None:
 
 @pytest.mark.parametrize("numbers", [(1, 2, 1, b"x"), (1, 0, 1, b""), (1, 0, 0, b"x"), (1, 1, 0, b"x")])
 def test_numbers_that_contradict_each_other_are_no_result(numbers: Any) -> None:
-    from hourglass.workflow import abi
-    from hourglass.workflow.streams import LATEST_ABI
+    from hourglass.workflow.encoding import abi
+    from hourglass.workflow.streams.latest import LATEST_ABI
 
     with pytest.raises(ValueError, match=r"must be between|disagree|no certified tick"):
         decode_stream_result(abi.encode(LATEST_ABI, numbers))

@@ -31,11 +31,11 @@ from hourglass import (
     union,
 )
 from hourglass.errors import DefinitionError
-from hourglass.workflow.definition_warnings import reducer_type_error
+from hourglass.workflow.encoding.value_codecs import INT, INTS, value_type_of
 from hourglass.workflow.identifiers import StakeWeight
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import decode_observations
-from hourglass.workflow.value_codecs import INT, INTS, value_type_of
+from hourglass.workflow.review.definition_warnings import reducer_type_error
+from hourglass.workflow.streams.series import decode_observations
 
 
 @dataclass(frozen=True)

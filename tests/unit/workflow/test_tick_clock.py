@@ -3,7 +3,7 @@
 import pytest
 
 from hourglass.workflow.identifiers import ChainTime
-from hourglass.workflow.tick_clock import LEAD_S, TickClock
+from hourglass.workflow.streams.tick_clock import LEAD_S, TickClock
 
 BLOCK_S = 12
 SEEN_AFTER_S = 2.0

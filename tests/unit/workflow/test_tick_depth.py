@@ -8,10 +8,10 @@ import pytest
 from agent.performers.reducing import apply_builtin_reducer
 from hourglass import Context, Workflow, identical
 from hourglass.errors import DefinitionError, HandlerError
-from hourglass.workflow import abi
-from hourglass.workflow.definition_warnings import find_definition_warnings
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.release import with_release
-from hourglass.workflow.series import TickValue, depth_of
+from hourglass.workflow.review.definition_warnings import find_definition_warnings
+from hourglass.workflow.streams.series import TickValue, depth_of
 
 
 async def reads(ctx: Context) -> int:

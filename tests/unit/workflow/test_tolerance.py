@@ -28,21 +28,21 @@ from hourglass.cli.avs.slashing_checks import describe_keyed_forgery
 from hourglass.errors import DefinitionError
 from hourglass.operations.policies.tolerances import describe_weakening
 from hourglass.testing.handlers import agreed
-from hourglass.workflow import abi
+from hourglass.workflow.authoring.stake_tolerance import stake_tolerance
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.definition_warnings import find_definition_warnings
-from hourglass.workflow.observation_limits import allows_large_observations
-from hourglass.workflow.phase_tolerance import (
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.release import phase_with_release
+from hourglass.workflow.review.definition_warnings import find_definition_warnings
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.observation_limits import allows_large_observations
+from hourglass.workflow.streams.phase_tolerance import (
     describe_spread,
     find_deviation,
     signers_vouch_for_value,
     tolerance_of,
 )
-from hourglass.workflow.release import phase_with_release
-from hourglass.workflow.series import TickValue, decode_continuous_metadata
-from hourglass.workflow.stake_tolerance import stake_tolerance
-from hourglass.workflow.streams import StreamValue
-from hourglass.workflow.value_codecs import INT
+from hourglass.workflow.streams.series import TickValue, decode_continuous_metadata
 
 TERMS: dict[str, Any] = {"operator_set": 1, "threshold": "66.67%", "timeout": 600}
 SERIES, STREAM, ALARM = {"interval": 6}, {"interval": 6, "keep": "latest"}, {"interval": 6, "until": True}

@@ -10,20 +10,7 @@ from hypothesis import strategies as st
 from trigger_cases import LEAST, MOST, SECRETS, SIGNERS, TOPICS, TriggerCases, bad_signatures
 
 from hourglass.certificate.ecdsa import recover_signer, sign_digest
-from hourglass.workflow import abi
-from hourglass.workflow.identifiers import Address, Digest, PhaseIndex
-from hourglass.workflow.trigger_conditions import ChainEvent, Comparison, Condition, MultiSig, ResultCompare
-from hourglass.workflow.trigger_encoding import encode_log
-from hourglass.workflow.trigger_rules import (
-    ConditionFacts,
-    TriggerDataError,
-    build_trigger_data,
-    chain_events,
-    condition_holds,
-    evaluate_from_results,
-    needs_offchain_data,
-)
-from hourglass.workflow.triggers import (
+from hourglass.workflow.authoring.triggers import (
     all_of,
     always,
     any_of,
@@ -38,6 +25,25 @@ from hourglass.workflow.triggers import (
     result_above,
     result_equals,
 )
+from hourglass.workflow.conditions.trigger_conditions import (
+    ChainEvent,
+    Comparison,
+    Condition,
+    MultiSig,
+    ResultCompare,
+)
+from hourglass.workflow.conditions.trigger_encoding import encode_log
+from hourglass.workflow.conditions.trigger_rules import (
+    ConditionFacts,
+    TriggerDataError,
+    build_trigger_data,
+    chain_events,
+    condition_holds,
+    evaluate_from_results,
+    needs_offchain_data,
+)
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.identifiers import Address, Digest, PhaseIndex
 
 EMITTER = Address(b"\xe1" * 20)
 FACTS = ConditionFacts(

@@ -17,22 +17,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.errors import DefinitionError
 from hourglass.reasons import Reason
 from hourglass.testing.handlers import logged
-from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.trigger_conditions import (
-    ChainEvent,
-    Comparison,
-    Condition,
-    DynamicCondition,
-    FilteredEvent,
-    MultiSig,
-    Not,
-    ResultCompare,
-    TriggerConditionType,
-    TriggerError,
-)
-from hourglass.workflow.trigger_description import describe_condition
-from hourglass.workflow.trigger_encoding import MAX_CONDITION_BYTES, decode, encode, needs_code
-from hourglass.workflow.triggers import (
+from hourglass.workflow.authoring.triggers import (
     all_of,
     always,
     any_of,
@@ -53,6 +38,21 @@ from hourglass.workflow.triggers import (
     result_differs,
     result_equals,
 )
+from hourglass.workflow.conditions.trigger_conditions import (
+    ChainEvent,
+    Comparison,
+    Condition,
+    DynamicCondition,
+    FilteredEvent,
+    MultiSig,
+    Not,
+    ResultCompare,
+    TriggerConditionType,
+    TriggerError,
+)
+from hourglass.workflow.conditions.trigger_description import describe_condition
+from hourglass.workflow.conditions.trigger_encoding import MAX_CONDITION_BYTES, decode, encode, needs_code
+from hourglass.workflow.identifiers import Address, PhaseIndex
 
 ALICE, BOB = Address(b"\xa1" * 20), Address(b"\xb0" * 20)
 TRANSFER = "Transfer(address,address,uint256)"

@@ -27,12 +27,12 @@ from hourglass import (
 from hourglass.errors import DefinitionError
 from hourglass.records.result_text import decode_for_display
 from hourglass.testing.handlers import context_for
-from hourglass.workflow.definition_warnings import find_definition_warnings
-from hourglass.workflow.schedules import Overlap
-from hourglass.workflow.series import decode_continuous_metadata
-from hourglass.workflow.trigger_description import describe_condition
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import evaluate_from_results
+from hourglass.workflow.conditions.trigger_description import describe_condition
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
+from hourglass.workflow.review.definition_warnings import find_definition_warnings
+from hourglass.workflow.schedules.terms import Overlap
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 QUORUM: dict[str, Any] = {"operator_set": 1, "threshold": "66.67%"}
 POOL = "0x" + "11" * 20

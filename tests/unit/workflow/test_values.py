@@ -10,8 +10,7 @@ from hypothesis import strategies as st
 
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address
-from hourglass.workflow.value_codecs import (
+from hourglass.workflow.encoding.value_codecs import (
     BOOL,
     BYTES,
     BYTES_LIST,
@@ -24,6 +23,7 @@ from hourglass.workflow.value_codecs import (
     encode_by_runtime_type,
     value_type_of,
 )
+from hourglass.workflow.identifiers import Address
 
 INTEGERS = st.integers(-(2**255), 2**255 - 1)
 KINDS: list[tuple[ValueType[Any], st.SearchStrategy[Any]]] = [

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import StakeWeight
-from hourglass.workflow.reducers import Reducer, Weighed, majority
-from hourglass.workflow.votes import tally_votes, vote_counts, weighted_vote, weighted_vote_with
+from hourglass.workflow.reducers.basic import Reducer, Weighed, majority
+from hourglass.workflow.reducers.votes import tally_votes, vote_counts, weighted_vote, weighted_vote_with
 
 VOTES = st.lists(
     st.builds(Weighed, st.sampled_from(["yes", "no", "abstain"]), st.integers(1, 20).map(StakeWeight)),

@@ -13,16 +13,21 @@ from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.records.typed_results import decode_result
 from hourglass.testing.handlers import context_for
-from hourglass.workflow import abi
-from hourglass.workflow.actions import MAX_TICK_CALL_BYTES, decode_action, decode_calls, encode_action
-from hourglass.workflow.chain_reads import ChainReadError
-from hourglass.workflow.definition_warnings import find_definition_warnings
-from hourglass.workflow.observation_limits import observation_limit
-from hourglass.workflow.phase_tolerance import find_deviation, signers_vouch_for_value
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.handler.chain_reads import ChainReadError
 from hourglass.workflow.release import with_release
-from hourglass.workflow.schedules import Overlap
-from hourglass.workflow.series import TickValue, decode_continuous_metadata, sends_calls, tick_schedule_of
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.review.definition_warnings import find_definition_warnings
+from hourglass.workflow.schedules.terms import Overlap
+from hourglass.workflow.streams.actions import MAX_TICK_CALL_BYTES, decode_action, decode_calls, encode_action
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
+from hourglass.workflow.streams.observation_limits import observation_limit
+from hourglass.workflow.streams.phase_tolerance import find_deviation, signers_vouch_for_value
+from hourglass.workflow.streams.series import (
+    TickValue,
+    decode_continuous_metadata,
+    sends_calls,
+    tick_schedule_of,
+)
 
 FORWARDER, BASE = "0x" + "f0" * 20, 8453
 UPKEEP = "function performUpkeep(bytes performData)"

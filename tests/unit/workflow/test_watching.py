@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from hourglass import Context, Workflow, all_of, at_time, chain_event, price_above
+from hourglass.workflow.conditions.trigger_conditions import MultiSig
+from hourglass.workflow.execution.watching import is_watcher, starts_by_watching
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.trigger_conditions import MultiSig
-from hourglass.workflow.watching import is_watcher, starts_by_watching
 
 TERMS: dict[str, Any] = {"operator_set": 1, "threshold": "66.67%", "timeout": "1d"}
 ACCOUNT = Address(b"\x51" * 20)

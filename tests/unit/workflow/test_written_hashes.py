@@ -6,8 +6,8 @@ import sys
 import pytest
 from eth_hash.auto import keccak
 
+from hourglass.workflow.conditions.trigger_conditions import DECIDED_BY_CODE, DELIVERED_TOPIC
 from hourglass.workflow.starting_event import EVENT_PAYLOAD_PREFIX, PHASE_COMPLETED_TOPIC
-from hourglass.workflow.trigger_conditions import DECIDED_BY_CODE, DELIVERED_TOPIC
 
 
 def test_each_is_the_hash_of_its_text() -> None:

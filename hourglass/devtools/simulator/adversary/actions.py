@@ -16,10 +16,10 @@ from hourglass.devtools.simulator.workflows import WATCH_GAS_LIMIT, watch_workfl
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.testing.fakes.chain.ledger import BASE_FEE_WEI, ENOUGH_FEE_WEI, ENOUGH_GAS, Ledger
-from hourglass.workflow.actions import Action, decode_action, encode_action
-from hourglass.workflow.calls import Call
+from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
-from hourglass.workflow.streams import MAX_ACTION_BYTES, StreamValue
+from hourglass.workflow.streams.actions import Action, decode_action, encode_action
+from hourglass.workflow.streams.latest import MAX_ACTION_BYTES, StreamValue
 
 RELAY_INTERVAL_RANGE_S = (0.2, 4.0)
 RECENT_TICKS = 8

@@ -32,10 +32,10 @@ from hourglass.extensions.fees.calls import VaultCall
 from hourglass.extensions.fees.earlier.calls import MeterCall, SettlePeriod
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.testing.fakes.bus import MemoryHub
-from hourglass.workflow.aggregator_order import round_at, round_leader
+from hourglass.workflow.execution.aggregator_order import round_at, round_leader
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import Round
-from hourglass.workflow.series import TickSchedule
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.streams.series import TickSchedule
 from messages.subjects import PHASES
 from messages.types import PhaseRequest, Proposal, ReportRequest, SeriesProposal, TickCertificate
 from messages.wire import Message

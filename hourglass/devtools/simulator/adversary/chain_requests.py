@@ -13,10 +13,10 @@ from hourglass.chain.tasks.values import TaskStatus
 from hourglass.devtools.simulator.adversary.coalition import Claim, Coalition
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.task_rules import MAILBOX
-from hourglass.workflow.execution import ExecutionState, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import Address, Attempt, BasisPoints, PhaseIndex, Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.streams.series import TickSchedule, tick_schedule_of
 from messages.types import PhaseRequest
 
 

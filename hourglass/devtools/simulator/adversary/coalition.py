@@ -32,6 +32,7 @@ from hourglass.chain.calls import Account
 from hourglass.devtools.simulator.adversary.moves import Mutation, Mutator
 from hourglass.errors import DecodeError
 from hourglass.testing.fakes.chain.ledger import ECDSA_DOMAIN_SEPARATOR, Ledger
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,
@@ -42,8 +43,7 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     Round,
 )
-from hourglass.workflow.series import alarm_plan_of
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.streams.series import alarm_plan_of
 from messages.subjects import subject_of
 from messages.types import (
     Attestation,

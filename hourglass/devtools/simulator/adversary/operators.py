@@ -16,7 +16,7 @@ from hourglass.devtools.simulator.adversary.coalition import (
     encode_outgoing,
 )
 from hourglass.devtools.simulator.adversary.keyed import FALSE_VALUES, falsify_keyed_observation
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from messages.fields import BLS_SIGNATURE_BYTES
 from messages.types import Attestation, Observation
 from messages.wire import MAX_MESSAGE_BYTES, Message, decode

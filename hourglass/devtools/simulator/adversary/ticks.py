@@ -17,11 +17,11 @@ from hourglass.devtools.simulator.adversary.actions import falsify_action
 from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, encode_outgoing
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
 from hourglass.testing.fakes.bus import MemoryHub
-from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, Round, Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickValue, decode_continuous_metadata, sends_calls
+from hourglass.workflow.streams.series import TickValue, decode_continuous_metadata, sends_calls
 from messages.subjects import PHASES, RESPONSES
 from messages.types import Attestation, Observation, Proposal
 from messages.wire import decode

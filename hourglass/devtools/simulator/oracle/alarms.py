@@ -12,7 +12,7 @@ from hourglass.devtools.simulator.workflows import (
     alarm_periods,
 )
 from hourglass.testing.fakes.chain.rules import ContractState
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import PhaseIndex
 
 STREAM, ACTION = PhaseIndex(0), PhaseIndex(1)

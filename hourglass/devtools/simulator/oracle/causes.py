@@ -6,9 +6,9 @@ from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
 from hourglass.testing.fakes.chain.ledger import MinedBlock
 from hourglass.testing.fakes.chain.rules import ContractState
-from hourglass.workflow import abi
-from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 EVENT_PAYLOAD = ("bytes32", "address", "bytes32", "uint32", "bytes32[]", "bytes")

@@ -39,9 +39,9 @@ from hourglass.devtools.simulator.workflows import alarm_tick, is_plausible_obse
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI, REPORTS
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.task_rules import MAILBOX
-from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

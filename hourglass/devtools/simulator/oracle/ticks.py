@@ -13,7 +13,7 @@ from hourglass.devtools.simulator.oracle.values import TickTimetable, is_keyed, 
 from hourglass.devtools.simulator.workflows import MARKETS, alarm_tick
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from messages.types import Attestation, TickCertificate
 

@@ -6,8 +6,8 @@ from fractions import Fraction
 from typing import NamedTuple
 
 from hourglass.devtools.simulator.workflows import true_value
-from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.encoding import abi
 
 AWAITED_DELIVERIES = {"validate": "update"}
 """Maps the name of a phase to the name of the phase whose delivery it waits for."""

@@ -28,8 +28,8 @@ from hourglass.testing.fakes.chain.at_cost.state import Stream, VaultState
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, PhaseIndex, ReferenceTimestamp
 
 GWEI = 10**9

@@ -13,8 +13,8 @@ from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.delivery.contracts.feed_events import FeedValue, word_of
 from hourglass.workflow.identifiers import Attempt, BasisPoints, ExecutionId
-from hourglass.workflow.keyed.keys import KeyList
-from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.streams.keyed.keys import KeyList
+from hourglass.workflow.streams.keyed.tree import KeyedTree
 
 MAX_STREAMS, MAX_RUNS_PER_STREAM, MAX_TICKS = 4_096, 64, 50_000
 MAX_ATTESTED = 4

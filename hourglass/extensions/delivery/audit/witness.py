@@ -12,9 +12,9 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.audit.tick_record import MAX_STREAMS, Run, TickRecord
 from hourglass.workflow.identifiers import ChainId, Tick
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.series import decode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import decode_continuous_metadata
 from messages.types import Attestation
 
 

@@ -11,9 +11,9 @@ from hourglass.chain.codec import SELECTOR_BYTES
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.chain.view_batches import ViewCall
 from hourglass.common.keccak import keccak
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BasisPoints, OperatorSetId
-from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.streams.latest import StreamFormat
 
 FORWARDED = keccak(b"Forwarded(bytes32,uint256)")
 EVENTS = {

@@ -7,9 +7,9 @@ from hourglass.chain.port import Chain
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import SINGLE, FeedPrices, reader_at_head
 from hourglass.reasons import Reason
-from hourglass.workflow.actions import Action
-from hourglass.workflow.feed_updates import TimedPrice
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.actions import Action
+from hourglass.workflow.streams.feed_updates import TimedPrice
 
 STREAM_FORWARDER, RESULT_FORWARDER = "StreamForwarder", "ResultForwarder"
 OVERHEAD_GAS = 400_000

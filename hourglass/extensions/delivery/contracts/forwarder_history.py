@@ -10,9 +10,9 @@ from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.feed_events import FORWARDED
 from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
-from hourglass.workflow.actions import Action, decode_action
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
-from hourglass.workflow.streams import MAX_ACTION_BYTES
+from hourglass.workflow.streams.actions import Action, decode_action
+from hourglass.workflow.streams.latest import MAX_ACTION_BYTES
 
 
 async def read_allowed_calls(chain: EvmChain, forwarder: Address, before: int) -> list[tuple[Address, bytes]]:

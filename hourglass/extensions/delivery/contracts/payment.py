@@ -19,7 +19,7 @@ from hourglass.extensions.delivery.contracts.port import DeliverResult, Delivery
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, WorkflowId
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 GRACE_DAYS = 14
 """Days after a move to an at-cost vault in which older workflows get unpaid deliveries, while their creators move

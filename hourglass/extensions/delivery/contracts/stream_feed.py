@@ -17,9 +17,9 @@ from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import NO_PRICE, PriceBound, TimedPrice, decode_price
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.streams.feed_updates import NO_PRICE, PriceBound, TimedPrice, decode_price
+from hourglass.workflow.streams.latest import StreamFormat
 
 SINGLE = b""
 """The ID of the only price in a feed without keys."""

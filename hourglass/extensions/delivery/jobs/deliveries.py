@@ -48,7 +48,7 @@ from hourglass.extensions.delivery.jobs.pending_results import (
     WorkflowPhase,
 )
 from hourglass.reasons import Reason
-from hourglass.workflow.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 SPONSORSHIP_RETRY_S = 60.0

@@ -22,7 +22,7 @@ from aggregator.leader_rotation import (
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     MAX_REWIND_BLOCKS,
     PhaseCompleted,
     WorkflowCancelled,
@@ -31,7 +31,7 @@ from hourglass.workflow.events import (
     WorkflowExecutionStarted,
     WorkflowFailed,
 )
-from hourglass.workflow.history import RewindError
+from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 WorkflowInitiator = tuple[WorkflowId, Address]

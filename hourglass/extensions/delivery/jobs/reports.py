@@ -42,7 +42,7 @@ from hourglass.extensions.delivery.jobs.pending_results import PendingDelivery
 from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
-from hourglass.workflow.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId, PhaseIndex, WorkflowId
 from messages.types import ReportRequest
 

@@ -69,9 +69,9 @@ from hourglass.extensions.delivery.jobs.tracked_feed import (
 from hourglass.extensions.delivery.jobs.tracked_forwarder import TrackedForwarder
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.streams.feed_updates import NO_PRICE, TimedPrice
+from hourglass.workflow.streams.latest import StreamFormat
 
 FEED_REFRESH_INTERVAL_S = 60.0
 """Interval at which a feed is read again, because another account or a reorg may have changed its value."""

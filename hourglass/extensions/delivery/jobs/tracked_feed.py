@@ -20,8 +20,8 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
     prices_in,
 )
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.feed_updates import NO_PRICE, PriceBound, TimedPrice
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.feed_updates import NO_PRICE, PriceBound, TimedPrice
 
 MAX_VALUE_AGE_S = 60.0
 """Maximum age, in seconds, of a certified value that the job still sends. Feed contracts reject old values."""

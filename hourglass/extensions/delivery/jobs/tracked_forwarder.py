@@ -11,8 +11,8 @@ from hourglass.extensions.delivery.contracts.forwarder import is_due, state_afte
 from hourglass.extensions.delivery.contracts.stream_feed import SINGLE
 from hourglass.extensions.delivery.jobs.tracked_feed import TrackedFeed
 from hourglass.reasons import Reason
-from hourglass.workflow.actions import Action, decode_action
-from hourglass.workflow.feed_updates import TimedPrice
+from hourglass.workflow.streams.actions import Action, decode_action
+from hourglass.workflow.streams.feed_updates import TimedPrice
 
 
 @dataclass(slots=True, eq=False)

@@ -27,7 +27,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     ReferenceTimestamp,
 )
-from hourglass.workflow.series import interval_of
+from hourglass.workflow.streams.series import interval_of
 
 DEFAULT_PERIOD_S = 6 * 3_600
 DEFAULT_WINDOW_S = 3_600

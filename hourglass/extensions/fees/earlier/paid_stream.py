@@ -8,9 +8,9 @@ from hourglass.chain.port import PhaseView
 from hourglass.extensions.fees.earlier.attendance import Attendance
 from hourglass.extensions.fees.earlier.meter import Progress, StreamId, StreamRate
 from hourglass.extensions.fees.late_signatures import LATE_S
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
-from hourglass.workflow.series import TickSchedule, tick_schedule_of
-from hourglass.workflow.streams import FINAL_MARGIN_S, StreamValue
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.streams.latest import FINAL_MARGIN_S, StreamValue
+from hourglass.workflow.streams.series import TickSchedule, tick_schedule_of
 
 MAX_QUIET_S = 30
 """Seconds without a certified tick after which a stream may have ended, if its interval is longer than that."""

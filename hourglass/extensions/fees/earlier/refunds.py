@@ -20,7 +20,12 @@ from hourglass.extensions.fees.earlier.meter import Bill, Meter
 from hourglass.extensions.fees.earlier.meters import Meters
 from hourglass.extensions.fees.finality import last_final_block
 from hourglass.reasons import Reason
-from hourglass.workflow.events import LoggedEvent, WorkflowCancelled, WorkflowCompleted, WorkflowFailed
+from hourglass.workflow.execution.events import (
+    LoggedEvent,
+    WorkflowCancelled,
+    WorkflowCompleted,
+    WorkflowFailed,
+)
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 
 RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=300.0)

@@ -14,7 +14,7 @@ from hourglass.extensions.fees.earlier.shares import Share
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex
-from hourglass.workflow.series import interval_of
+from hourglass.workflow.streams.series import interval_of
 
 
 @dataclass(frozen=True, slots=True)

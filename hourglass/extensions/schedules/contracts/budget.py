@@ -14,9 +14,9 @@ from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARG
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
-from hourglass.workflow.alarms import most_actions
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.schedules import (
+from hourglass.workflow.execution.watching import is_watcher
+from hourglass.workflow.schedules.terms import (
     DAY_S,
     MAX_FORECAST_DAYS,
     Overlap,
@@ -27,8 +27,8 @@ from hourglass.workflow.schedules import (
     longest_stream_s,
     occurrences_per_day,
 )
-from hourglass.workflow.series import alarm_plan_of
-from hourglass.workflow.watching import is_watcher
+from hourglass.workflow.streams.alarms import most_actions
+from hourglass.workflow.streams.series import alarm_plan_of
 
 START_GAS = 400_000
 """The estimated gas cost of starting an execution."""

@@ -5,11 +5,11 @@ from typing import Any
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
+from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.schedules import Cron, Overlap, Schedule
-from hourglass.workflow.start_rules import MinimumAmountEvent
+from hourglass.workflow.schedules.terms import Cron, Overlap, Schedule
 from hourglass.workflow.starting_event import ResultEvent
-from hourglass.workflow.trigger_conditions import ChainEvent
 
 NO_CRON = (0, 0, 0, 0, 0, False)
 

@@ -61,6 +61,7 @@ from hourglass.extensions.schedules.contracts.port import (
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.extensions.schedules.contracts.sponsors import MAX_READS_PER_PAGE, Sponsors
 from hourglass.reasons import Reason
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -70,9 +71,8 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     TxHash,
 )
-from hourglass.workflow.schedules import UNLIMITED_RUNS, Overlap, Schedule, longest_stream_s
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Overlap, Schedule, longest_stream_s
 from hourglass.workflow.starting_event import ResultEvent
-from hourglass.workflow.trigger_conditions import ChainEvent
 
 T = TypeVar("T")
 U = TypeVar("U")

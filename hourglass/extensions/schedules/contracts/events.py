@@ -27,10 +27,10 @@ from hourglass.extensions.schedules.contracts.port import (
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
 from hourglass.extensions.schedules.contracts.skips import skips_for_free, was_running_at
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.occurrences import next_occurrence_after
-from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.schedules.occurrences import next_occurrence_after
+from hourglass.workflow.schedules.terms import Schedule
 from hourglass.workflow.starting_event import (
     EXTENDED_TOPIC_COUNT,
     LOGGED_TOPIC_COUNT,

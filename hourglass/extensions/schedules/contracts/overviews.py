@@ -20,9 +20,9 @@ from hourglass.extensions.schedules.contracts.budget import (
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
+from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import DAY_S, RecentSpending
-from hourglass.workflow.topics import from_stored_filter
+from hourglass.workflow.schedules.terms import DAY_S, RecentSpending
 
 NEVER = 2**40 - 1
 MIN_START_GAS = 100_000

@@ -9,7 +9,7 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.extensions.schedules.contracts.budget import Demand, Funding, Usage
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.schedules import UNLIMITED_RUNS, Schedule
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Schedule
 from hourglass.workflow.starting_event import StartingEvent
 
 CATCH_UP_S = 24_000

@@ -17,7 +17,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, hash_if_oversized
 

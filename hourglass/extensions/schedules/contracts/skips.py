@@ -15,11 +15,11 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, Schedules
-from hourglass.workflow.events import WorkflowCancelled, WorkflowCompleted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import WorkflowCancelled, WorkflowCompleted
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.occurrences import last_occurrence
-from hourglass.workflow.schedules import Overlap, Schedule
+from hourglass.workflow.schedules.occurrences import last_occurrence
+from hourglass.workflow.schedules.terms import Overlap, Schedule
 
 
 def skips_for_free(schedule: Schedule) -> bool:

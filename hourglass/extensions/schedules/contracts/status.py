@@ -13,7 +13,7 @@ from hourglass.extensions.schedules.contracts.budget import counted_start_wei
 from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.reasons import Reason
-from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S
 
 UNSERVED_GRACE_S = 120
 """Seconds for which an occurrence may be due before the status reports that no aggregator has started it."""

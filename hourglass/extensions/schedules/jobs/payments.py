@@ -23,7 +23,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartedExecution,
     StartRejection,
 )
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 
 MAX_UNPAID_STARTS = 5

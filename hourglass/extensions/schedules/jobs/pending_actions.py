@@ -11,9 +11,9 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.schedules.contracts.listing import MAX_TRACKED
 from hourglass.extensions.schedules.contracts.port import Schedules
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.watching import is_watcher
 
 MAX_DELIVERY_WAIT_S = 180.0
 """The longest delay of a start, so that a stuck delivery cannot stop a watcher."""

@@ -34,9 +34,9 @@ from hourglass.extensions.schedules.jobs.lost_quorum import restores_quorum
 from hourglass.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import STOPPED_REASONS, absent_operators
+from hourglass.workflow.execution.watching import acts_on_alarms
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId
 from hourglass.workflow.starting_event import decode_event_payload
-from hourglass.workflow.watching import acts_on_alarms
 
 SCAN_INTERVAL_S = 2.0
 """Seconds between two comparisons of the running streams with the tables' verdicts."""

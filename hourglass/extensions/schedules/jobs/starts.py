@@ -59,7 +59,7 @@ from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, Paym
 from hourglass.extensions.schedules.jobs.pending_actions import PendingActions
 from hourglass.extensions.schedules.jobs.stream_skips import StreamSkips
 from hourglass.reasons import Reason
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 LIST_REFRESH_S = 30.0

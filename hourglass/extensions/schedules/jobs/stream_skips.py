@@ -14,8 +14,8 @@ from hourglass.extensions.schedules.contracts.listing import MAX_TRACKED
 from hourglass.extensions.schedules.contracts.port import Schedules, Skip
 from hourglass.extensions.schedules.contracts.skips import skips_for_free
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.occurrences import last_occurrence, next_occurrence_after
-from hourglass.workflow.schedules import Overlap, Schedule
+from hourglass.workflow.schedules.occurrences import last_occurrence, next_occurrence_after
+from hourglass.workflow.schedules.terms import Overlap, Schedule
 
 RECHECK_S = 3_600.0
 """Seconds for which a schedule's latest execution is cached, in case the endpoint omitted a later start."""

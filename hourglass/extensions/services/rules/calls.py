@@ -9,8 +9,8 @@ from hourglass.extensions.services.health import ServiceProblem
 from hourglass.extensions.services.rules.common import AT_RISK, GRACE_S, UNHEALTHY, build_problem
 from hourglass.extensions.services.rules.phases import current_reports, has_check
 from hourglass.reasons import Reason
-from hourglass.workflow.series import decode_continuous_metadata, sends_calls
-from hourglass.workflow.tick_depth import read_delay_s
+from hourglass.workflow.streams.series import decode_continuous_metadata, sends_calls
+from hourglass.workflow.streams.tick_depth import read_delay_s
 
 
 def judge_calls(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProblem]:

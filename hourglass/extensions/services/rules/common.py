@@ -6,7 +6,7 @@ from hourglass.extensions.services.facts import (
 )
 from hourglass.extensions.services.health import ServiceProblem, ServiceState
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 
 UNHEALTHY, AT_RISK, UNKNOWN = ServiceState.UNHEALTHY, ServiceState.AT_RISK, ServiceState.UNKNOWN
 GRACE_S = 180

@@ -22,15 +22,15 @@ from hourglass.extensions.services.rules.common import (
 )
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProgress, Progress
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.watching import watches_present
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import decode_continuous_metadata
 from hourglass.workflow.starting_event import decode_event_payload
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import evaluate_from_results
-from hourglass.workflow.watching import watches_present
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 EVIDENCE_S = 300
 """The time for which a result on the chain shows that operators and an aggregator are running."""

@@ -30,7 +30,7 @@ from hourglass.extensions.services.rules.common import (
     running_runs,
 )
 from hourglass.reasons import Reason
-from hourglass.workflow.schedules import DAY_S, longest_stream_s, occurrences_per_day
+from hourglass.workflow.schedules.terms import DAY_S, longest_stream_s, occurrences_per_day
 
 SHORT_NOTICE_S = 6 * 3_600
 """The notice of a table's expiry on a chain whose tables have no known interval."""

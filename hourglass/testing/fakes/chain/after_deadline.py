@@ -6,7 +6,7 @@ The fake chain and the tests use this model.
 from enum import Enum
 
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode
-from hourglass.workflow.execution import PhaseState, PhaseStatus
+from hourglass.workflow.execution.state import PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.phases import PhaseType
 

@@ -71,16 +71,17 @@ from hourglass.testing.fakes.chain.schedule_rules import ScheduleCall
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, SCHEDULES
 from hourglass.testing.fakes.chain.task_rules import apply_submit_result
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow import abi
-from hourglass.workflow.approval_encoding import ERC1271_SELECTOR, decode_contract_approval
-from hourglass.workflow.chain_reads import ContractError
+from hourglass.workflow.conditions.approval_encoding import ERC1271_SELECTOR, decode_contract_approval
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
 from hourglass.workflow.definition import (
     MAX_PAYLOAD_BYTES,
     MAX_RESULT_BYTES,
     MAX_TRIGGER_DATA_BYTES,
     RegisteredWorkflow,
 )
-from hourglass.workflow.events import (
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.events import (
     ConditionalTriggerActivated,
     PhaseCompleted,
     PhaseSkipped,
@@ -91,13 +92,15 @@ from hourglass.workflow.events import (
     WorkflowFailed,
     WorkflowRegistered,
 )
-from hourglass.workflow.execution import (
+from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND, SPECULATIVE_ROUND_COUNT
+from hourglass.workflow.execution.state import (
     OPEN,
     ExecutionState,
     ExecutionStatus,
     PhaseStatus,
     startable_phases,
 )
+from hourglass.workflow.handler.chain_reads import ContractError
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -112,9 +115,6 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, SPECULATIVE_ROUND_COUNT
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
 from hourglass.workflow.validation import validate
 
 MAX_TRIGGERS = 16

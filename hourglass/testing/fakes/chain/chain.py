@@ -40,10 +40,11 @@ from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart, ContractState
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES, RegisteredWorkflow
-from hourglass.workflow.events import LoggedEvent
-from hourglass.workflow.execution import ExecutionState, PhaseStatus, status_at
+from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, alternatives, matches_topics
+from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.execution.state import ExecutionState, PhaseStatus, status_at
+from hourglass.workflow.handler.chain_reads import ContractError
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -60,7 +61,6 @@ from hourglass.workflow.identifiers import (
     TxHash,
     WorkflowId,
 )
-from hourglass.workflow.log_filters import Emitters, TopicFilter, alternatives, matches_topics
 
 PRIORITY_FEE_WEI = 10**9
 START_BLOCK = BlockNumber(0)

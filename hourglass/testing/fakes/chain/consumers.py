@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from hourglass.chain.codec import ERROR_SELECTOR
-from hourglass.workflow.abi import encode
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, PhaseIndex, WorkflowId
 
 DEFAULT_CONSUMER_GAS = 60_000

@@ -16,8 +16,8 @@ from hourglass.testing.fakes.chain.cover_state import COVER, Cover, CoverState, 
 from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.rules import latest_table, revert_error
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 
 BASIS_POINTS = 10_000

@@ -15,7 +15,7 @@ from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ReportedRe
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import MAX_CONSUMER_GAS, Consumer
-from hourglass.workflow.execution import PhaseStatus, status_at
+from hourglass.workflow.execution.state import PhaseStatus, status_at
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     ZERO_ADDRESS,

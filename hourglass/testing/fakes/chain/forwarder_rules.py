@@ -26,10 +26,10 @@ from hourglass.testing.fakes.chain.rules import (
     verified_weights,
 )
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.actions import ACTION_HEADER, CALL_HEADER, CHAIN_ID
 from hourglass.workflow.definition import MAX_CONSUMER_GAS, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, BlockNumber, OperatorSetId, PhaseIndex
-from hourglass.workflow.streams import MAX_ACTION_BYTES
+from hourglass.workflow.streams.actions import ACTION_HEADER, CALL_HEADER, CHAIN_ID
+from hourglass.workflow.streams.latest import MAX_ACTION_BYTES
 
 DEFAULT_MAX_AGE_S = 120
 MAX_CLOCK_LEAD_S, KNOWN_HASHES, RESERVED_GAS = 60, 256, 10_000

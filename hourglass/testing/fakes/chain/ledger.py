@@ -38,7 +38,7 @@ from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContra
 from hourglass.testing.fakes.chain.report_rules import RemoteConsumers
 from hourglass.testing.fakes.chain.rules import ContractState, StateMachineSettings
 from hourglass.testing.fakes.chain.task_rules import TaskTerms, apply_create_task
-from hourglass.workflow.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,

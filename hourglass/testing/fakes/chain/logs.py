@@ -8,7 +8,7 @@ from hourglass.chain.decoding import to_camel_case
 from hourglass.chain.port import ChainLog
 from hourglass.extensions.delivery.contracts.port import Delivered, LoggedDeliveryEvent
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import LoggedEvent, PhaseFailed, PhaseStarted, WorkflowEvent
+from hourglass.workflow.execution.events import LoggedEvent, PhaseFailed, PhaseStarted, WorkflowEvent
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 

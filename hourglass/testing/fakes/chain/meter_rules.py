@@ -19,11 +19,11 @@ from hourglass.testing.fakes.chain.tick_rules import (
 )
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
-from hourglass.workflow.series import interval_of
-from hourglass.workflow.streams import FINAL_MARGIN_S
+from hourglass.workflow.streams.latest import FINAL_MARGIN_S
+from hourglass.workflow.streams.series import interval_of
 
 STREAM_END = 0
 """The key in `StoredStream.reported` for a stream's end. No period ends at tick 0."""

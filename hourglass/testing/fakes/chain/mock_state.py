@@ -8,7 +8,7 @@ from hourglass.chain.call_batches import CallOutcome
 from hourglass.chain.port import Block
 from hourglass.chain.view_batches import ViewCall
 from hourglass.testing.contract_answers import StubContract
-from hourglass.workflow.chain_reads import Transaction
+from hourglass.workflow.handler.chain_reads import Transaction
 from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
 
 

@@ -18,7 +18,7 @@ from hourglass.testing.fakes.chain.schedule_state import (
     renewal_account_address,
 )
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, OperatorSetId
 from hourglass.workflow.starting_event import decode_event_payload
 

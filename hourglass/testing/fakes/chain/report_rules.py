@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import ContractState, revert_error
-from hourglass.workflow import abi
 from hourglass.workflow.definition import Consumer
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     Address,

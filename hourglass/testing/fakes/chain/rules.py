@@ -25,7 +25,7 @@ from hourglass.testing.fakes.chain.fee_state import FeeState
 from hourglass.testing.fakes.chain.forwarder_state import StoredForwarder
 from hourglass.testing.fakes.chain.schedule_state import StoredRenewalAccount, StoredSchedule
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
-from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,

@@ -26,9 +26,10 @@ from hourglass.testing.fakes.chain.schedule_state import (
     TimedScheduleState,
 )
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.abi_signatures import topics_match
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.encoding.abi_signatures import topics_match
+from hourglass.workflow.encoding.topics import from_stored_filter
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -37,12 +38,11 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     PhaseIndex,
 )
-from hourglass.workflow.occurrences import next_occurrence_after
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.schedules import UNLIMITED_RUNS, Overlap
-from hourglass.workflow.series import alarm_plan_of
+from hourglass.workflow.schedules.occurrences import next_occurrence_after
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Overlap
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, encode_event_payload
-from hourglass.workflow.topics import from_stored_filter
+from hourglass.workflow.streams.series import alarm_plan_of
 
 REIMBURSED_GAS = 205_000
 """The gas that a schedule reimburses for one start, as measured on the real contracts."""

@@ -13,8 +13,8 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     OperatorSetId,
 )
-from hourglass.workflow.occurrences import NextOccurrence, find_due_occurrence
-from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.schedules.occurrences import NextOccurrence, find_due_occurrence
+from hourglass.workflow.schedules.terms import Schedule
 
 SCHEDULES = Address(b"\x5c" * ADDRESS_BYTES)
 """The address of the fake `Schedules` contract."""

@@ -30,10 +30,10 @@ from hourglass.testing.fakes.chain.schedule_state import (
 )
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.encoding.topics import from_stored_filter
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.schedules import DAY_S, Overlap, RecentSpending, Schedule
-from hourglass.workflow.topics import from_stored_filter
+from hourglass.workflow.schedules.terms import DAY_S, Overlap, RecentSpending, Schedule
 
 
 @dataclass(slots=True)

@@ -10,9 +10,9 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.rules import require_quorum, revert_error, verified_weights
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import Round, Tick
-from hourglass.workflow.streams import COUNT_BYTES, HEADER_BYTES, StreamFormat
+from hourglass.workflow.streams.latest import COUNT_BYTES, HEADER_BYTES, StreamFormat
 
 NOTICE_S = 30
 """Seconds after an execution's end in which certified ticks are still charged."""

@@ -23,8 +23,10 @@ from hourglass.testing.fakes.chain.rules import (
     revert_error,
     table_for_new_attempt,
 )
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import FailurePolicy, RegisteredWorkflow, TriggerMode
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     ExecutionEvent,
     PhaseCompleted,
     PhaseFailed,
@@ -36,7 +38,7 @@ from hourglass.workflow.events import (
     WorkflowEvent,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import (
+from hourglass.workflow.execution.state import (
     ExecutionState,
     ExecutionStatus,
     PhaseStatus,
@@ -44,8 +46,6 @@ from hourglass.workflow.execution import (
     startable_phases,
 )
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, Attempt, ChainTime, ExecutionId, PhaseIndex
-from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import evaluate_from_results
 
 
 @dataclass(slots=True)

@@ -46,7 +46,7 @@ from hourglass.testing.fakes.chain.consumers import (
 )
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     PhaseCompleted,
     PhaseStarted,
     WorkflowCompleted,

@@ -23,9 +23,9 @@ from hourglass.testing.chain_under_test import MAIN_SET_ID, THIRD_PARTY
 from hourglass.testing.fakes.chain.calls import CallExecutor
 from hourglass.testing.fakes.chain.forwarder_rules import build_forwarder, read_forwarder
 from hourglass.testing.fakes.chain.rules import ContractState, StateMachineSettings, revert_error
-from hourglass.workflow import abi
-from hourglass.workflow.actions import Action, encode_action
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.actions import Action, encode_action
 
 service = shipped.service
 PERFORM, GAS_LIMIT, AMPLE_GAS = keccak(b"performUpkeep(bytes)")[:4], 300_000, 2_000_000

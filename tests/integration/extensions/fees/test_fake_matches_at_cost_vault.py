@@ -49,9 +49,9 @@ from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.schedules import Overlap, Schedule
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.schedules.terms import Overlap, Schedule
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 ETHER, GWEI, HOUR, DAY, INTERVAL_S = 10**18, 10**9, 3_600, 86_400, 600
 AGGREGATOR, OTHER = THIRD_PARTY, Account(address_of(b"\x22" * 32), b"\x22" * 32)

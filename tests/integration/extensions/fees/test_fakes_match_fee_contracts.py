@@ -48,8 +48,8 @@ from hourglass.testing.fakes.chain.schedule_state import RENEWALS
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 ETHER, INTERVAL_S, WINDOW_S, ALLOWANCE = 10**18, 600, 3_600, 1_000
 SETTLER, CORRECTOR = THIRD_PARTY, Account(address_of(b"\x22" * 32), b"\x22" * 32)

@@ -24,7 +24,7 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 COVERED = replace(ONE_PHASE, name="covered", execution_timeout_s=3_600)

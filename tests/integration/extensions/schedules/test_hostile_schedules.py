@@ -11,9 +11,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, open_anvil_chain
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import build_schedule
-from hourglass.workflow.trigger_conditions import ChainEvent
+from hourglass.workflow.schedules.terms import build_schedule
 
 ETHER = 10**18
 LIMITS = SpendingLimits(ETHER, 100 * 10**9)

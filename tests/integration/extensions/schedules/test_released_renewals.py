@@ -20,7 +20,7 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 pytestmark = pytest.mark.processes
 

@@ -34,16 +34,16 @@ from hourglass.testing.chain_under_test import (
     open_anvil_chain,
 )
 from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.schedules import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
     PHASE_COMPLETED_TOPIC,
     StartingEvent,
     origin_topics,
 )
-from hourglass.workflow.trigger_conditions import ChainEvent
 
 ETHER, GWEI = 10**18, 10**9
 LIMITS = SpendingLimits(ETHER, 100 * GWEI)

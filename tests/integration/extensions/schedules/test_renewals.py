@@ -63,12 +63,12 @@ from hourglass.testing.deployment import LOCAL_AVS, DeploymentScript
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.memory_settings import aggregator_settings
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 pytestmark = pytest.mark.processes
 

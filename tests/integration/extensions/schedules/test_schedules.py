@@ -28,11 +28,11 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.authoring.triggers import chain_event
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address, BlockNumber
-from hourglass.workflow.schedules import DAY_S, build_schedule
+from hourglass.workflow.schedules.terms import DAY_S, build_schedule
 from hourglass.workflow.starting_event import StartingEvent
-from hourglass.workflow.trigger_conditions import ChainEvent
-from hourglass.workflow.triggers import chain_event
 
 ETHER = 10**18
 LIMITS = SpendingLimits(ETHER, 100 * 10**9)

@@ -54,12 +54,12 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
-from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.occurrences import next_occurrence_after
-from hourglass.workflow.schedules import Schedule, build_schedule
-from hourglass.workflow.start_rules import MinimumAmountEvent
+from hourglass.workflow.schedules.occurrences import next_occurrence_after
+from hourglass.workflow.schedules.terms import Schedule, build_schedule
 from hourglass.workflow.starting_event import (
     MAX_DATA_BYTES,
     MAX_EVENT_AGE_S,

@@ -28,9 +28,9 @@ from hourglass.operations.schedules.sponsoring import read_event_limit
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, open_anvil_chain
 from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import DAY_S, build_schedule
-from hourglass.workflow.trigger_conditions import ChainEvent
+from hourglass.workflow.schedules.terms import DAY_S, build_schedule
 
 HOUR_S = 3_600
 LIMITS = SpendingLimits(2**96 - 1, 500 * GWEI)

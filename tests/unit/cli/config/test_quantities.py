@@ -26,7 +26,7 @@ from hourglass.settings.abi_values import parse_value
 from hourglass.settings.loading import check_settings, load_settings, parse_raw_settings
 from hourglass.settings.model_fields import SettingPath
 from hourglass.settings.variables import with_override
-from hourglass.workflow.abi import parse_type
+from hourglass.workflow.encoding.abi import parse_type
 
 ADDRESS = "0x" + "11" * 20
 AVS = {

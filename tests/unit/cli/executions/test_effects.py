@@ -5,10 +5,10 @@ from dataclasses import replace
 from hourglass.cli.common.screen import parse_markup
 from hourglass.cli.local.event_messages import EventMessages
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import PhaseCompleted, WorkflowFailed
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowFailed
+from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex, Round, WorkflowId
 
 FEED, ONE, RUN = Address(b"\xfe" * 20), WorkflowId(b"\x01" * 32), ExecutionId(b"\x02" * 32)

@@ -10,9 +10,9 @@ from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address, BasisPoints
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.feed_updates import NO_PRICE, TimedPrice, UpdateRule
+from hourglass.workflow.streams.latest import StreamValue
 
 RULE = UpdateRule(BasisPoints(50), 3_600)
 FEED = Address(b"\x01" * 20)

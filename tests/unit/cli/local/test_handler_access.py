@@ -15,7 +15,7 @@ from hourglass.operations.project.dev_settings import DevConfig
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan
 from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.node_files import NodeFolder
-from hourglass.workflow.permissions import Permissions, placeholder_for
+from hourglass.workflow.handler.permissions import Permissions, placeholder_for
 
 PLAN = NetworkPlan((OperatorPlan("first", 1, ()), OperatorPlan("second", 1, ())))
 DECLARED = [Permissions(("api.example",), ("API_KEY",)), Permissions(("other.example",))]

@@ -3,7 +3,7 @@
 from hourglass import Context, Workflow
 from hourglass.cli.local.dev import DEFAULT_WORKFLOW, execute_command
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow.authored_phase import Handler
+from hourglass.workflow.authoring.authored_phase import Handler
 
 
 def market_of(ctx: Context) -> str:

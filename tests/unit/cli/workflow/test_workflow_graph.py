@@ -9,8 +9,8 @@ from typer.testing import CliRunner
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow.drawing.diagram import render_mermaid
-from hourglass.workflow.drawing.svg import render_svg
+from hourglass.workflow.review.drawing.diagram import render_mermaid
+from hourglass.workflow.review.drawing.svg import render_svg
 
 MODULE = """
 from hourglass import Context, Workflow

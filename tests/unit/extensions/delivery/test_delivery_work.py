@@ -35,9 +35,9 @@ from hourglass.extensions.delivery.jobs import pending_results
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.execution.aggregator_order import submission_order
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

@@ -35,10 +35,10 @@ from hourglass.testing.chain_under_test import MAIN_SET_ID, open_memory_chain
 from hourglass.testing.fakes.chain import forwarder_rules
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.actions import Action, encode_action
-from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.definition import MAX_CONSUMER_GAS
+from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.streams.actions import Action, encode_action
 
 CREATOR, GAS_LIMIT, DELAY_S = derive_account("creator").address, 300_000, 36
 ACCOUNTS = {account.address: account for account in map(derive_account, ("first", "second"))}

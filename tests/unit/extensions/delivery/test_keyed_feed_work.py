@@ -25,12 +25,12 @@ from hourglass.extensions.delivery.contracts.reimbursement import FORWARDING_GAS
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.release import with_release
-from hourglass.workflow.series import decode_continuous_metadata
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 CREATOR, FEED = Address(b"\1" * 20), Address(b"\3" * 20)
 STREAM = (b"\x0f" * 32, 0, keccak(b""))

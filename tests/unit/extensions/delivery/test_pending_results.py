@@ -14,13 +14,13 @@ from hourglass.extensions.delivery.jobs.pending_results import (
     PendingDelivery,
 )
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import (
+from hourglass.workflow.execution.events import (
     MAX_REWIND_BLOCKS,
     PhaseCompleted,
     WorkflowCompleted,
     WorkflowExecutionStarted,
 )
-from hourglass.workflow.history import RewindError
+from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

@@ -34,7 +34,7 @@ from hourglass.extensions.delivery.metrics import remote_delivery_metric_familie
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
-from hourglass.workflow.events import LoggedEvent, PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

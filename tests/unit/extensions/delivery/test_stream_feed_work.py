@@ -34,10 +34,10 @@ from hourglass.extensions.delivery.metrics import feed_metric_families
 from hourglass.extensions.delivery.sponsorship import classify_delivery_sponsor
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import submission_order
-from hourglass.workflow.feed_updates import TimedPrice, decode_price
+from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams.feed_updates import TimedPrice, decode_price
+from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 CREATOR, STRANGER, FEED = (Address(bytes([n]) * 20) for n in (1, 2, 3))
 KEY = (b"\x0f" * 32, 0, keccak(b""))

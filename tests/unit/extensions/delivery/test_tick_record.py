@@ -21,8 +21,8 @@ from hourglass.extensions.delivery.audit.tick_record import (
 )
 from hourglass.extensions.delivery.contracts.feed_events import FeedValue
 from hourglass.workflow.identifiers import ZERO_ADDRESS, OperatorSetId
-from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamValue
 
 SOURCE = FeedSource(1, ZERO_ADDRESS, ZERO_ADDRESS, b"name", 0, b"payload", OperatorSetId(ZERO_ADDRESS, 1))
 RUN = Run(SOURCE, b"first", 1, 1_000, 9_000, 10, 6_667)

@@ -23,10 +23,10 @@ from hourglass.extensions.fees.earlier.meter import Period, Progress, StreamRate
 from hourglass.extensions.fees.earlier.settlements import BILL_POLL_INTERVAL_S, FREE_STREAM_S, SettlementWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow import abi
-from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, Digest, ExecutionId, Round, Tick
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams.latest import StreamValue
 
 ME = Address(b"\x09" * 20)
 STREAM = SLOT.observation_slot

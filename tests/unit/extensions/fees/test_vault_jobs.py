@@ -47,7 +47,7 @@ from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.streams import Latest, encode_stream_result
+from hourglass.workflow.streams.latest import Latest, encode_stream_result
 
 CHEAP_TICKS = replace(TERMS, tick_fee=10**9)
 IN_PROPORTION = pytest.approx([weight / WEIGHTS[-1] for weight in WEIGHTS])

@@ -14,7 +14,7 @@ from hourglass.extensions.fees.record_store import FolderStore
 from hourglass.extensions.fees.records import GROWING, FeeRecords, PoolRecord, stream_id_of
 from hourglass.extensions.fees.stream_record import Proof, StreamRecord
 from hourglass.workflow.identifiers import ZERO_ADDRESS
-from hourglass.workflow.streams import Latest
+from hourglass.workflow.streams.latest import Latest
 
 START, FEE, GAS = 1_000, 10**15, 250_000
 COMPLETED = Charge(

@@ -18,8 +18,8 @@ from hourglass.extensions.schedules.contracts.budget import (
 from hourglass.extensions.schedules.contracts.status import LOW_DEPOSIT_WARNING_S
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow.schedules import DAY_S, RecentSpending
-from hourglass.workflow.watching import acts_on_alarms
+from hourglass.workflow.execution.watching import acts_on_alarms
+from hourglass.workflow.schedules.terms import DAY_S, RecentSpending
 
 NOW = 20_000 * DAY_S
 GWEI, PHASE_FEE_WEI = 10**9, 5 * 10**16

@@ -9,7 +9,7 @@ from hourglass.extensions.schedules.console_view import add_trigger_names, build
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import PossibleStart, describe_schedule
 from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import AwaitedResult
 

@@ -17,7 +17,7 @@ from hourglass.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX
 from hourglass.extensions.schedules.table_needs import MAX_READS_PER_POLL, RETRY_S, ScheduleNeeds
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import RecentSpending, build_schedule
+from hourglass.workflow.schedules.terms import RecentSpending, build_schedule
 
 NOW, OWNER = 10**9, Address(b"o" * 20)
 USAGE = Usage(NOW, build_schedule("1m"), RecentSpending(), 300, 0)

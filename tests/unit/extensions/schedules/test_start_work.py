@@ -32,8 +32,8 @@ from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWo
 from hourglass.extensions.schedules.metrics import schedule_metric_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import submission_order
-from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.aggregator_order import submission_order
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,

@@ -8,7 +8,7 @@ import pytest
 from hourglass.extensions.schedules.contracts.port import Skip
 from hourglass.extensions.schedules.jobs.stream_skips import StreamSkips
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.schedules import Overlap, Schedule
+from hourglass.workflow.schedules.terms import Overlap, Schedule
 
 SCHEDULE, RUNNING = Address(b"\x01" * 20), ExecutionId(b"\x02" * 32)
 

@@ -20,7 +20,7 @@ from hourglass.extensions.services.health import ServiceEffect
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.reasons import Reason
 from hourglass.records.progress import MAX_REVERT_BYTES, parse_progress
-from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.execution.state import PhaseStatus
 
 NOT_ALLOWED = "0x" + load_contract("StreamForwarder").encode_revert("CallNotAllowed", CONSUMER, b"abcd").hex()
 OK, OVERDUE = ("healthy",), ("unhealthy", "call_overdue")

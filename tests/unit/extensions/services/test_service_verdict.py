@@ -31,11 +31,11 @@ from hourglass.operations.services.alerting import ServiceAlerts
 from hourglass.reasons import Reason
 from hourglass.records.progress import parse_progress
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.events import PhaseCompleted, PhaseStarted
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
+from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from hourglass.workflow.schedules import RecentSpending, Schedule
-from hourglass.workflow.series import encode_continuous_metadata
+from hourglass.workflow.schedules.terms import RecentSpending, Schedule
+from hourglass.workflow.streams.series import encode_continuous_metadata
 
 NOW, HOUR, DAY, ETHER, GWEI = 1_800_000_000, 3_600, 86_400, 10**18, 10**9
 CREATOR, SCHEDULE, CONSUMER = (Address(bytes([number]) * 20) for number in (1, 2, 3))

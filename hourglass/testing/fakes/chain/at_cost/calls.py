@@ -25,7 +25,7 @@ from hourglass.testing.fakes.chain.fee_rules import require_admin
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.tick_rules import MAX_WINDOW_S, MIN_WINDOW_S, SignedTick
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, PhaseIndex
 
 MAX_PROTOCOL_BPS = 5_000

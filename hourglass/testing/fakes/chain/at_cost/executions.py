@@ -20,9 +20,9 @@ from hourglass.testing.fakes.chain.at_cost.state import (
 )
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, OperatorSetId, PhaseIndex
-from hourglass.workflow.series import interval_of
+from hourglass.workflow.streams.series import interval_of
 
 LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
 LOWEST_TIP, HIGHEST_TIP = GWEI // 10, 2 * GWEI

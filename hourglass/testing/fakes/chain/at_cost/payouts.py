@@ -22,7 +22,7 @@ from hourglass.testing.fakes.chain.at_cost.state import (
     Table,
 )
 from hourglass.testing.fakes.chain.rules import revert_error
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp
 
 PAYOUT_DAYS, PUBLIC_DAYS, ACTIVE_DAYS = 7, 35, 42

@@ -29,7 +29,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     ReferenceTimestamp,
 )
-from hourglass.workflow.series import interval_of
+from hourglass.workflow.streams.series import interval_of
 
 MAX_TICKS = 8
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from hourglass.chain.fees.terms import Terms
 from hourglass.common.keccak import keccak
-from hourglass.workflow import abi
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address, ExecutionId, PhaseIndex
 
 CONTRACT = "AtCostVault"

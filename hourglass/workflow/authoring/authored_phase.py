@@ -1,0 +1,204 @@
+"""The `Phase` object that the decorators return, and support for trigger conditions that a function computes.
+
+An on-chain workflow definition cannot contain a function. It therefore stores a placeholder instead of the computed
+condition.
+"""
+
+import inspect
+from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import dataclass, field
+from functools import partial, wraps
+from typing import Any, TypeVar
+
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import DefinitionError
+from hourglass.workflow.conditions.trigger_conditions import Condition, FilteredEvent, leaves_of
+from hourglass.workflow.definition import Consumer, TriggerMode
+from hourglass.workflow.encoding.value_codecs import ValueType
+from hourglass.workflow.handler.context import Context, PhaseReference
+from hourglass.workflow.handler.permissions import Permissions
+from hourglass.workflow.identifiers import Address, BasisPoints
+from hourglass.workflow.phase_arguments import Duration
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.reducers.basic import Reducer
+from hourglass.workflow.reducers.tolerance import ValueTolerance
+from hourglass.workflow.schedules.terms import parse_uint32_seconds
+
+T = TypeVar("T")
+Handler = Callable[[Context], Coroutine[Any, Any, T]]
+Watch = Callable[[Context], Awaitable[int | bytes | list[bytes]]]
+When = Callable[[Context], "Condition | Phase[bool] | Awaitable[Condition | Phase[bool]]"]
+
+
+@dataclass(frozen=True)  # without slots of its own, the context is pickled as a plain `Context`
+class CheckedContext(Context):
+    """A test's context, with which a call of `Phase.handler` is checked as an agent would check it."""
+
+    checked_handler: Handler[Any] | None = field(default=None, repr=False, compare=False)
+    """The handler for which the context was built. The handler may pass the context on to other phases' handlers."""
+    run_checked: Callable[[Context, Handler[Any]], Awaitable[Any]] | None = field(
+        default=None, repr=False, compare=False
+    )
+
+
+def checkable(function: Handler[T]) -> Handler[T]:
+    """Wrap a handler so that a `CheckedContext` can check its calls. With any other context, nothing changes."""
+
+    @wraps(function)
+    async def handler(*args: Any, **kwargs: Any) -> Any:
+        context = args[0] if len(args) == 1 else None
+        if isinstance(context, CheckedContext) and context.checked_handler is handler and context.run_checked:
+            return await context.run_checked(context, partial(function, **kwargs))
+        return await function(*args, **kwargs)
+
+    return handler
+
+
+@dataclass(frozen=True, slots=True)
+class PhaseSettings:
+    """The options that every phase type has, such as the threshold and the timeout."""
+
+    operator_set: int
+    threshold: BasisPoints
+    timeout_s: int
+    after: "tuple[Phase[Any] | str, ...]" = ()
+    avs: Address | None = None
+    required_stake: int = 0
+    attempts: int = 1
+    on_failure: "str | Phase[Any]" = "fail"
+    hash_only: bool = False
+    consumer: Consumer | None = None
+    remote_consumers: tuple[Consumer, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, eq=False, kw_only=True)
+class Phase(PhaseReference[T]):
+    """A phase of a workflow, as returned by the `Workflow` decorators.
+
+    Pass a phase to `after`, `Context.result` or `Execution.result`. The type parameter is the type of its result.
+
+    Attributes:
+        phase_type: The phase type, such as IMMEDIATE.
+        handler: The decorated async function. With a context from `context_for`, its result is checked too.
+        settings: The options common to all phase types, such as the operator set, threshold and timeout.
+        reducer: The reducer that combines observations or results, or None if the phase has no reducer.
+        tolerance: How far a result may be from the observation of an operator that signs it, or None for any distance.
+        watch: The function that supplies the value or approvals for the trigger condition, or None.
+        metadata: The metadata stored in the phase's on-chain definition.
+        trigger_condition: The encoded trigger condition. Empty unless the phase is CONDITIONAL.
+        trigger_mode: Whether operators or a trigger source check the condition.
+        skip_if_unmet: True if the phase is skipped when its condition does not hold by the deadline.
+    """
+
+    phase_type: PhaseType
+    handler: Handler[Any]
+    value_type: ValueType[Any]
+    """The codec for the type that the handler returns, which is also the reducer's input and output type."""
+    settings: PhaseSettings
+    reducer: Reducer[Any] | None = None
+    tolerance: ValueTolerance | None = None
+    watch: Watch | None = None
+    metadata: bytes = b""
+    trigger_condition: bytes = b""
+    trigger_mode: TriggerMode = TriggerMode.OPERATORS
+    skip_if_unmet: bool = False
+    look_every_s: int | None = None
+    """The interval, in seconds, at which operators check the trigger condition. If the value is None, operators check
+    whenever an aggregator sends a request.
+    """
+    when: When | None = None
+    """The function that computes the trigger condition at runtime, or None if the condition is stored on-chain. If this
+    is set, `trigger_condition` holds a placeholder.
+    """
+    permissions: Permissions = field(default_factory=Permissions)
+    """The hosts and secrets that the phase's workflow declares."""
+    _filter_doubts: tuple[str, ...] = ()
+    """The reasons why event filters of the condition can never match. The encoded condition lacks the events' types."""
+
+
+MIN_CHECK_INTERVAL_S = 1
+MAX_CHECK_INTERVAL_S = 3_600
+"""The longest allowed value of the `look_every` option, in seconds. Operators that checked less often would rarely see
+a condition hold at the same time.
+"""
+
+
+def parse_check_interval(given: Duration | None, mode: TriggerMode, timeout_s: int, where: str) -> int | None:
+    """Validate the `look_every` option and return it in seconds, or None if unset. Raises DefinitionError."""
+    if given is None:
+        return None
+    if mode is TriggerMode.SOURCE:
+        raise DefinitionError(
+            f"{where}: `look_every` only applies to conditions that operators check, but a trigger source triggers "
+            'this phase: remove `look_every` or `triggered_by="source"`.'
+        )
+    every_s = parse_uint32_seconds(given, f"{where}, its `look_every`")
+    max_s = min(MAX_CHECK_INTERVAL_S, timeout_s)
+    if not MIN_CHECK_INTERVAL_S <= every_s <= max_s:
+        raise DefinitionError(
+            f"{where}: its `look_every` is {every_s} s; it must be {MIN_CHECK_INTERVAL_S} to {max_s} s"
+            + (", within its timeout." if max_s == timeout_s else ".")
+        )
+    return every_s
+
+
+CONDITION_CACHE_SIZE = 1_024
+
+
+@dataclass(frozen=True, slots=True)
+class FixedCondition:
+    """A `when` function that always returns the same trigger condition.
+
+    Some conditions contain a `where` filter or a view call. Those cannot be stored on-chain, so they are wrapped in
+    this function.
+    """
+
+    condition: Condition
+
+    def __call__(self, _: Context) -> Condition:
+        """Return the wrapped condition."""
+        return self.condition
+
+
+def event_filters_of(when: object) -> tuple[Callable[..., object], ...]:
+    """Return the `where` functions of a `FixedCondition`, or an empty tuple for any other value."""
+    if not isinstance(when, FixedCondition):
+        return ()
+    events = (leaf for leaf in leaves_of(when.condition) if isinstance(leaf, FilteredEvent))
+    return tuple(event.where for event in events if event.where is not None)
+
+
+@dataclass(slots=True)
+class ConditionCache:
+    """A cache of the trigger conditions that `when` functions have returned.
+
+    An awaited event may arrive weeks after the phase started. By then, the RPC endpoint may have pruned the state that
+    `when` reads. Calling `when` again would fail, so the cached condition is used.
+    """
+
+    _conditions: BoundedCache[tuple[object, ...], Condition] = field(
+        default_factory=lambda: BoundedCache(CONDITION_CACHE_SIZE)
+    )
+
+    def store(self, phase: Phase[Any], context: Context, given: Condition) -> Condition:
+        """Cache the condition for this phase attempt, and return it."""
+        self._conditions[_attempt_cache_key(phase, context)] = given
+        return given
+
+    def get_cached(self, phase: Phase[Any], context: Context) -> Condition | None:
+        """Return the cached condition for this phase attempt, or None if it is not cached."""
+        return self._conditions.get(_attempt_cache_key(phase, context))
+
+
+def _attempt_cache_key(phase: Phase[Any], context: Context) -> tuple[object, ...]:
+    # After a reorg the same attempt may start in another block or with other inputs.
+    start_block = None if context.reader is None else (context.reader.block, context.reader.time)
+    inputs = hash((context.payload, *context.results.items()))
+    return phase, context.execution_id, context.attempt, context.operator, start_block, inputs
+
+
+async def call_when_function(phase: Phase[Any], context: Context) -> object:
+    """Call the phase's `when` function and return its result, awaiting it if necessary. Exceptions propagate."""
+    assert phase.when is not None, "the phase has a static condition"
+    given = phase.when(context)
+    return await given if inspect.isawaitable(given) else given

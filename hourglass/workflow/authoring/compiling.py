@@ -1,0 +1,233 @@
+"""Compiles an author's decorated phases into the `WorkflowDefinition` that the contract stores."""
+
+from collections.abc import Sequence
+from fractions import Fraction
+from typing import Any
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
+from hourglass.workflow.authoring.triggers import to_condition
+from hourglass.workflow.conditions.trigger_conditions import Condition, alarm_phases_in
+from hourglass.workflow.conditions.trigger_encoding import (
+    decode,
+    decode_filtered_condition,
+    encode_filtered_condition,
+)
+from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, needs_offchain_data
+from hourglass.workflow.definition import (
+    NO_FALLBACK,
+    FailurePolicy,
+    PhaseDefinition,
+    PhaseOptions,
+    TriggerMode,
+    WorkflowDefinition,
+)
+from hourglass.workflow.encoding.abi import WORD
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.streams.decimals import RAW_PREFIX, decimals_marker, decimals_of
+from hourglass.workflow.streams.keyed.keys import MAX_KEYS
+from hourglass.workflow.streams.keyed.observations import MAX_KEYED_VALUES_PER_S
+from hourglass.workflow.streams.latest import MAX_VALUES_PER_S
+from hourglass.workflow.streams.series import (
+    alarm_plan_of,
+    decode_continuous_metadata,
+    keyed_plan_of,
+    tick_schedule_of,
+)
+from hourglass.workflow.validation import validate
+
+MIN_LIST_BYTES = 3 * WORD
+"""The ABI-encoded size of a one-item list: an offset, a length and the item."""
+POLICIES = {"fail": FailurePolicy.FAIL_EXECUTION, "continue": FailurePolicy.CONTINUE}
+
+
+def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) -> WorkflowDefinition:
+    """Compile and validate a workflow. Raises DefinitionError if the workflow is invalid or could never complete."""
+    compiled = tuple(_compile_phase(phase, phases) for phase in phases)
+    definition = WorkflowDefinition(name, compiled, timeout_s)
+    validate(definition)
+    _check_values_per_second(definition)
+    for phase, compiled_phase in zip(phases, compiled, strict=True):
+        if compiled_phase.trigger_condition:
+            _check_condition(
+                phase, decode(compiled_phase.trigger_condition, compiled_phase.dependencies), definition
+            )
+        if isinstance(phase.when, FixedCondition):
+            validate_dynamic_condition(phase.when.condition, phase, definition)
+        if (read := decimals_of(compiled_phase)) != phase.decimals:
+            raise DefinitionError(
+                f"phase {phase.name!r}: feeds would read {decimals_marker(read)!r} in its reducer's name or its "
+                "metadata as its decimals: remove that text."
+            )
+        _check_tick_value_size(phase, compiled_phase)
+        _check_fallback_type(phase, compiled_phase, phases)
+    return definition
+
+
+def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinition:
+    settings = phase.settings
+    if isinstance(settings.on_failure, str) and settings.on_failure in POLICIES:
+        policy, fallback = POLICIES[settings.on_failure], NO_FALLBACK
+    else:
+        policy, fallback = (
+            FailurePolicy.FALLBACK,
+            _resolve_phase_index(phase, "on_failure", settings.on_failure, phases),
+        )
+    if settings.attempts < 1:
+        raise DefinitionError(
+            f"phase {phase.name!r}: it needs at least one attempt, not {settings.attempts}."
+        )
+    metadata = phase.metadata
+    if phase.decimals is not None and not PLANS[phase.phase_type].observes:
+        metadata = RAW_PREFIX + decimals_marker(phase.decimals).encode() + metadata
+    return PhaseDefinition(
+        name=phase.name,
+        phase_type=phase.phase_type,
+        timeout_s=settings.timeout_s,
+        dependencies=tuple(
+            _resolve_phase_index(phase, "after", dependency, phases) for dependency in settings.after
+        ),
+        trigger_condition=phase.trigger_condition,
+        operator_set_id=settings.operator_set,
+        metadata=metadata,
+        required_stake=settings.required_stake,
+        consensus_threshold=settings.threshold,
+        options=PhaseOptions(
+            avs=settings.avs,
+            max_attempts=settings.attempts if settings.attempts > 1 else 0,
+            on_failure=policy,
+            fallback_phase=fallback,
+            trigger_mode=phase.trigger_mode,
+            skip_if_unmet=phase.skip_if_unmet,
+        ),
+        hash_only=settings.hash_only,
+        consumer=settings.consumer,
+        remote_consumers=settings.remote_consumers,
+    )
+
+
+def _resolve_phase_index(
+    phase: Phase[Any], option: str, other: Phase[Any] | str, phases: Sequence[Phase[Any]]
+) -> PhaseIndex:
+    """Return the index of the phase that `option` refers to, by name or object. Raises DefinitionError if unknown."""
+    for candidate in phases:
+        if candidate is other or candidate.name == other:
+            return candidate.index
+    where = f"phase {phase.name!r}: `{option}`"
+    if isinstance(other, str):
+        raise DefinitionError(f"{where} names {other!r}, which is not a phase of this workflow.")
+    if getattr(other, "name", None) is None:
+        raise DefinitionError(f"{where} contains {other!r}; use phases or their names.")
+    raise DefinitionError(f"{where} names {other.name!r}, a phase of another workflow.")
+
+
+def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: WorkflowDefinition) -> Condition:
+    """Validate a condition returned by a phase's `when` function, using the rules for static conditions.
+
+    Raises DefinitionError if the condition is invalid.
+    """
+    try:
+        condition = to_condition(given)
+        decode_filtered_condition(
+            *encode_filtered_condition(condition), definition.phases[phase.index].dependencies
+        )
+    except DefinitionError as error:
+        raise DefinitionError(f"phase {phase.name!r}: {error.detail}", error.rule) from error
+    _check_condition(phase, condition, definition)
+    return condition
+
+
+def _check_condition(phase: Phase[Any], condition: Condition, definition: WorkflowDefinition) -> None:
+    """Check that the phase's trigger condition can hold, and raise DefinitionError otherwise.
+
+    For example, a comparison needs a value to compare, and a wait for a delivery needs a consumer.
+    """
+    compiled = definition.phases[phase.index]
+    by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
+    if by_operators and needs_offchain_data(condition) and phase.watch is None and not compiled.dependencies:
+        raise DefinitionError(
+            f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "
+            "in `after` whose result is the value."
+        )
+    for stream in alarm_phases_in(condition):
+        if alarm_plan_of(definition.phases[stream]) is None:
+            raise DefinitionError(
+                f"phase {phase.name!r}: it waits for an alarm of {definition.phases[stream].name!r}, which has no "
+                "`until=True`: pass the stream's phase object to `found`."
+            )
+    # A `delivered` condition requires a consumer contract, and must be checked by operators.
+    for awaited in awaited_deliveries(condition):
+        index = awaited.phase_index
+        message_prefix = f"phase {phase.name!r}: it waits for the delivery of phase number {index}'s result"
+        if index not in compiled.dependencies:
+            raise DefinitionError(f"{message_prefix}, but does not depend on that phase: add it to `after`.")
+        if not by_operators:
+            raise DefinitionError(
+                f'{message_prefix}, which only operators can check: remove `triggered_by="source"`.'
+            )
+        for candidate_index in definition.fallback_chain(index):
+            candidate = definition.phases[candidate_index]
+            if candidate.is_stream:
+                raise DefinitionError(
+                    f"{message_prefix}, but {candidate.name!r} is a stream: its feeds get values, not its result."
+                )
+            remote_chain_ids = {consumer.chain_id for consumer in candidate.remote_consumers}
+            if awaited.chain_id is not None and awaited.chain_id not in remote_chain_ids:
+                raise DefinitionError(
+                    f"{message_prefix} on chain {awaited.chain_id}, but {candidate.name!r} has no consumer "
+                    f"there: name one in its `deliver_to`, as Consumer(…, chain_id={awaited.chain_id})."
+                )
+            if awaited.chain_id is None and candidate_index not in definition.consumers:
+                hint = ": give it a `deliver_to`"
+                if remote_chain_ids:
+                    hint = " on the workflow's own chain: name the other chain, as delivered(…, chain=…)"
+                raise DefinitionError(f"{message_prefix}, but {candidate.name!r} has no consumer{hint}.")
+
+
+def _check_tick_value_size(phase: Phase[Any], compiled: PhaseDefinition) -> None:
+    """Check that each tick of a list-valued series has room for at least one list item.
+
+    All ticks share the size limit of one result. Raises DefinitionError if there are too many ticks.
+    """
+    if not PLANS[compiled.phase_type].ticks or not phase.value_type.is_list:
+        return
+    schedule = tick_schedule_of(compiled.metadata, 0, compiled.timeout_s)
+    if schedule.max_value_bytes < MIN_LIST_BYTES:
+        raise DefinitionError(
+            f"phase {phase.name!r}: with {schedule.tick_count} ticks, each value is limited to "
+            f"{schedule.max_value_bytes} bytes, too few for a list: use fewer ticks, or return an int."
+        )
+
+
+def _check_values_per_second(definition: WorkflowDefinition) -> None:
+    streams = (decode_continuous_metadata(phase.metadata) for phase in definition.phases if phase.is_stream)
+    per_s = sum(Fraction(1, stream.interval_s) for stream in streams)
+    if per_s > MAX_VALUES_PER_S:
+        raise DefinitionError(
+            f"the workflow's streams produce {float(per_s):g} values a second, but at most {MAX_VALUES_PER_S} are "
+            "allowed: give them a longer `interval`, or have one stream return a dict[str, int]."
+        )
+    keyed = filter(None, map(keyed_plan_of, definition.phases))
+    per_s = sum(Fraction(stream.max_keys or MAX_KEYS, stream.interval_s) for stream in keyed)
+    if per_s > MAX_KEYED_VALUES_PER_S:
+        raise DefinitionError(
+            f"the workflow's keyed streams may produce {float(per_s):g} values a second, but at most "
+            f"{MAX_KEYED_VALUES_PER_S} are allowed: give them a longer `interval`, or a `max_keys` below {MAX_KEYS}."
+        )
+
+
+def _check_fallback_type(phase: Phase[Any], compiled: PhaseDefinition, phases: Sequence[Phase[Any]]) -> None:
+    if compiled.fallback is None:
+        return
+    fallback = phases[compiled.fallback]
+    if fallback.result_type != phase.result_type:
+        raise DefinitionError(
+            f"phase {phase.name!r}: its fallback {fallback.name!r} has a result of another type; both "
+            "must have the same type."
+        )
+    if fallback.decimals != phase.decimals:
+        raise DefinitionError(
+            f"phase {phase.name!r}: it has `decimals={phase.decimals}`, and its fallback {fallback.name!r} has "
+            f"{fallback.decimals}; both must have the same."
+        )

@@ -1,0 +1,1 @@
+"""The trigger conditions of CONDITIONAL phases: their values, encoding, evaluation and description."""

@@ -1,0 +1,180 @@
+"""Converts between the codec's values and those of handlers, which have named fields and comparable addresses."""
+
+import keyword
+from collections.abc import Mapping, Sequence
+from dataclasses import fields, is_dataclass
+from functools import lru_cache
+from operator import itemgetter
+from typing import Any, ClassVar, SupportsIndex, cast
+
+from hourglass.workflow.encoding.abi import WORD, RawString, decode_leniently
+from hourglass.workflow.encoding.abi_declarations import Parameter
+from hourglass.workflow.encoding.addresses import AddressText
+from hourglass.workflow.encoding.contract_strings import ESCAPES, bytes_to_text, text_to_bytes
+
+
+class NamedValues(tuple[Any, ...]):
+    """A tuple whose items are also available by name, as `market.lltv` or `market["lltv"]`.
+
+    It prints like a plain tuple, so a handler that formats it returns the same text in every release.
+    """
+
+    __slots__ = ()
+    _names: ClassVar[tuple[str, ...]] = ()
+    """Not `_fields`, by which `dataclasses` and pandas would take this class for a namedtuple."""
+
+    def __getitem__(self, key: SupportsIndex | slice | str) -> Any:
+        if not isinstance(key, str):
+            return super().__getitem__(key)
+        if not key or key not in self._names:
+            raise KeyError(self._describe_missing(key))
+        return super().__getitem__(self._names.index(key))
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(self._describe_missing(name))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return name_values, (self._names, tuple(self))
+
+    def _asdict(self) -> dict[str, Any]:
+        """Return the named items."""
+        return {name: value for name, value in zip(self._names, self, strict=True) if name}
+
+    def _describe_missing(self, name: str) -> str:
+        known = ", ".join(filter(None, self._names))
+        return f"there is no field {name!r}: the values have {known}"
+
+
+@lru_cache(1_024)
+def _named_type(names: tuple[str, ...]) -> type[NamedValues]:
+    getters = {
+        name + "_" * keyword.iskeyword(name): property(itemgetter(index))
+        for index, name in reversed(list(enumerate(names)))
+        if name and not name.startswith("__") and name not in (*vars(NamedValues), "_fields")
+    }
+    return type(NamedValues.__name__, (NamedValues,), {"__slots__": (), "_names": names, **getters})
+
+
+def name_values(names: tuple[str, ...], values: Sequence[Any]) -> NamedValues:
+    """Return the values as a tuple with these field names. An empty name leaves its value unnamed.
+
+    Without any name the tuple is a plain one, as in earlier releases, because some serializers reject subclasses.
+    """
+    return _named_type(names)(values) if any(names) else cast("NamedValues", tuple(values))
+
+
+class UndecodedWord(bytes):
+    """One word that a function without declared return types returned. It may be a bool or a number.
+
+    Python treats the 32 zero bytes of `false` as true, so the uses that would silently be wrong raise TypeError.
+    """
+
+    __slots__ = ()
+    __hash__ = bytes.__hash__
+    REMEDY = 'add the return type to the signature, as in "paused()(bool)"'
+
+    def __bool__(self) -> bool:
+        if not any(self):
+            raise TypeError(
+                f"the call returned 32 undecoded zero bytes, which would count as true: {self.REMEDY}"
+            )
+        return True
+
+    def __eq__(self, other: object) -> bool:
+        if isinstance(other, int):
+            raise TypeError(f"the call returned undecoded bytes, which never equal {other!r}: {self.REMEDY}")
+        return NotImplemented if isinstance(other, str) else bytes(self) == other
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+
+def undecoded(data: bytes) -> bytes:
+    """Return the data of a call without return types to a handler."""
+    return UndecodedWord(data) if len(data) == WORD else data
+
+
+def decode_values(parameters: Sequence[Parameter], data: bytes) -> NamedValues:
+    """Decode ABI data into the values that handlers receive. Raises ValueError if it does not match.
+
+    Every value that Solidity can encode is accepted. Otherwise, one user of a contract could stop its keeper.
+    """
+    types = [each.type.replace("string", "bytes") for each in parameters]
+    return _from_abi_tuple(parameters, decode_leniently(types, data))
+
+
+def _from_abi_tuple(parameters: Sequence[Parameter], values: Sequence[Any]) -> NamedValues:
+    return name_values(tuple(each.name for each in parameters), list(map(_from_abi, parameters, values)))
+
+
+def _from_abi(parameter: Parameter, value: Any) -> Any:
+    if parameter.item is not None:
+        return [_from_abi(parameter.item, item) for item in value]
+    if parameter.components:
+        return _from_abi_tuple(parameter.components, value)
+    if parameter.type == "string":
+        return bytes_to_text(value)
+    return AddressText(value) if parameter.type == "address" else value
+
+
+def to_abi_tuple(parameters: Sequence[Parameter], values: Any) -> Any:
+    """Convert a sequence, a dict or a dataclass to one value per parameter. Raises ValueError for wrong names.
+
+    A value of the wrong type or length is left to the codec, which describes it.
+    """
+    if is_dataclass(values) and not isinstance(values, type):
+        values = {each.name: getattr(values, each.name) for each in fields(values)}
+        if not any(parameter.name for parameter in parameters):
+            values = list(values.values())
+    if isinstance(values, Mapping):
+        values = bind_arguments(parameters, (), values)
+    if not isinstance(values, list | tuple) or len(values) != len(parameters):
+        return values
+    return tuple(map(_to_abi, parameters, values))
+
+
+def _to_abi(parameter: Parameter, value: Any) -> Any:
+    if parameter.components:
+        return to_abi_tuple(parameter.components, value)
+    if parameter.item is not None and isinstance(value, list | tuple):
+        is_plain = parameter.depth == 1 and parameter.item.type != "string"
+        return value if is_plain else [_to_abi(parameter.item, item) for item in value]
+    if parameter.type == "string" and isinstance(value, str) and ESCAPES.search(value):
+        return RawString(text_to_bytes(value))
+    return value
+
+
+def bind_arguments(
+    parameters: Sequence[Parameter], given: Sequence[Any], named: Mapping[str, Any]
+) -> list[Any]:
+    """Return one argument per parameter, from arguments by position and by name. Raises ValueError."""
+    values = dict(enumerate(given))
+    for name, value in named.items():
+        if (index := position_of(parameters, name)) in values:
+            raise ValueError(f"{name!r} is given twice")
+        values[index] = value
+    if len(values) != len(parameters) or len(given) > len(parameters):
+        missing = [str(each) for index, each in enumerate(parameters) if index not in values]
+        lacks = f": add `{', '.join(missing)}`" if missing else ""
+        raise ValueError(f"expected {len(parameters)} values, found {len(values)}{lacks}")
+    return [values[index] for index in range(len(parameters))]
+
+
+def position_of(parameters: Sequence[Parameter], name: str) -> int:
+    """Find a parameter by name. Raises ValueError if there is none.
+
+    Unless the name matches exactly, underscores and letter case are ignored. `from_` therefore finds `from` or `_from`,
+    and `loan_token` finds `loanToken`.
+    """
+    names = [parameter.name for parameter in parameters]
+    if name and name in names:
+        return names.index(name)
+    similar = [index for index, each in enumerate(names) if each and _fold(each) == _fold(str(name))]
+    if len(similar) != 1:
+        known = ", ".join(filter(None, names)) or "missing from the declaration"
+        raise ValueError(f"there is no parameter {name!r}: the names are {known}")
+    return similar[0]
+
+
+def _fold(name: str) -> str:
+    return name.replace("_", "").lower()

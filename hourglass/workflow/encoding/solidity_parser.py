@@ -1,0 +1,257 @@
+"""The parser for every signature and type that is written as text.
+
+It reads Solidity declarations, from one function to a whole file, and Foundry's notation, as in
+"balanceOf(address)(uint256)". Bodies, imports and other code without an ABI are skipped.
+"""
+
+from dataclasses import dataclass, field, replace
+
+from hourglass.workflow.encoding.abi_declarations import MAX_NESTING, Declaration, Kind, Parameter
+from hourglass.workflow.encoding.solidity_tokens import Tokens
+from hourglass.workflow.encoding.solidity_types import TypeName, TypeTable, Variable
+
+CONTRACT_KEYWORDS = ("interface", "contract", "library")
+ITEM_KEYWORDS = ("function", "event", "error", "struct", "enum", "type", "abstract", *CONTRACT_KEYWORDS)
+FUNCTION_ATTRIBUTES = (
+    *("external", "public", "internal", "private", "view", "pure", "constant", "payable", "nonpayable"),
+    *("virtual", "override", "anonymous", "returns"),
+)
+VARIABLE_ATTRIBUTES = ("public", "internal", "private", "constant", "immutable", "transient", "override")
+PARAMETER_ATTRIBUTES = ("indexed", "calldata", "memory", "storage", "payable")
+SPECIAL_FUNCTIONS = ("constructor", "fallback", "receive")
+
+
+def parse_declarations(text: str) -> tuple[Declaration, ...]:
+    """Parse the external functions, public variables, events and errors of a text. Raises ValueError."""
+    parser = _Parser(Tokens(text))
+    while parser.tokens.peek():
+        parser.parse_item("")
+    return tuple(item.resolve(parser.types) for item in parser.items)
+
+
+def parse_type_name(text: str) -> Parameter:
+    """Parse a type such as "uint" or "(bytes32,uint8[])[2]". Raises ValueError if it is invalid."""
+    parser = _Parser(Tokens(text))
+    written = parser.parse_type(0)
+    if parser.tokens.peek():
+        raise parser.tokens.error("unexpected text after the type")
+    return parser.types.resolve([Variable(written)], "")[0]
+
+
+@dataclass(frozen=True, slots=True)
+class _Callable:
+    scope: str
+    kind: Kind | None
+    name: str
+    inputs: tuple[Variable, ...]
+    outputs: tuple[Variable, ...] | None
+    attributes: frozenset[str]
+
+    def resolve(self, types: TypeTable) -> Declaration:
+        return Declaration(
+            self.kind,
+            self.name,
+            types.resolve(self.inputs, self.scope),
+            None if self.outputs is None else types.resolve(self.outputs, self.scope),
+            is_view=not self.attributes.isdisjoint(("view", "pure", "constant")),
+            is_anonymous="anonymous" in self.attributes,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _Getter:
+    scope: str
+    variable: Variable
+
+    def resolve(self, types: TypeTable) -> Declaration:
+        inputs, outputs = types.resolve_getter(self.variable, self.scope)
+        return Declaration("function", self.variable.name, inputs, outputs, is_view=True)
+
+
+@dataclass(slots=True)
+class _Parser:
+    tokens: Tokens
+    types: TypeTable = field(default_factory=TypeTable)
+    items: list[_Callable | _Getter] = field(default_factory=list)
+
+    def parse_item(self, scope: str) -> None:
+        tokens = self.tokens
+        word, is_call = tokens.peek(), tokens.peek(1) == "("
+        if tokens.accept(";"):
+            return
+        if is_call and word in SPECIAL_FUNCTIONS and (scope or self._is_special_function()):
+            self._parse_callable(scope, "function", is_kept=False)
+        elif is_call and word not in ("mapping", "function"):
+            self._parse_callable(scope, None)
+        elif word in ("pragma", "import", "using"):
+            tokens.skip_to(";")
+        elif tokens.accept("modifier"):
+            tokens.skip_to(";", "{")
+            tokens.skip_group()
+        elif word in (*CONTRACT_KEYWORDS, "abstract") and not scope:
+            self._parse_contract()
+        elif word in ("struct", "enum", "type"):
+            self._parse_type_definition(scope)
+        elif not is_call and tokens.accept("function"):
+            self._parse_callable(scope, "function")
+        elif tokens.accept("event", "error"):
+            self._parse_callable(scope, "event" if word == "event" else "error")
+        else:
+            self._parse_state_variable(scope)
+
+    def _is_special_function(self) -> bool:
+        """Distinguish Solidity's `receive() external` from an ordinary function in Foundry's notation."""
+        start = self.tokens.position
+        name = self.tokens.take()
+        self.tokens.skip_group()
+        is_special = name == "constructor" or self.tokens.peek() in FUNCTION_ATTRIBUTES
+        self.tokens.position = start
+        return is_special
+
+    def _parse_contract(self) -> None:
+        tokens, first = self.tokens, len(self.items)
+        tokens.accept("abstract")
+        keyword, name = tokens.take(), tokens.name()
+        self.types.define("", name, TypeName("address"))
+        while tokens.accept("is", ","):
+            self.types.bases.setdefault(name, []).append(tokens.name())
+            tokens.skip_to(",", "{", "")
+        tokens.expect("{")
+        while not tokens.accept("}"):
+            if not tokens.peek():
+                raise tokens.error("expected '}'")
+            self.parse_item(name)
+        if keyword == "library":
+            # A library's events and errors appear in the contracts that use it, but its functions do not.
+            self.items[first:] = [
+                item for item in self.items[first:] if isinstance(item, _Callable) and item.kind != "function"
+            ]
+
+    def _parse_type_definition(self, scope: str) -> None:
+        tokens = self.tokens
+        keyword, name = tokens.take(), tokens.name()
+        if keyword == "type":
+            tokens.expect("is")
+            self.types.define(scope, name, self.parse_type(0))
+            return
+        tokens.expect("{")
+        if keyword == "enum":
+            tokens.skip_to("}")
+            tokens.expect("}")
+            self.types.define(scope, name, TypeName("uint8"))
+            return
+        members = []
+        while not tokens.accept("}"):
+            members.append(self._parse_parameter(0))
+            if tokens.peek() != "}":
+                tokens.expect(";")
+        self.types.define(scope, name, TypeName(tuple(members)))
+
+    def _parse_callable(self, scope: str, kind: Kind | None, is_kept: bool = True) -> None:
+        tokens = self.tokens
+        name, inputs = tokens.name(), self._parse_parameters(0)
+        outputs = self._parse_parameters(0) if tokens.peek() == "(" else None
+        attributes: set[str] = set()
+        has_modifier = False
+        while self._is_at_attribute(scope, kind):
+            if tokens.peek() not in FUNCTION_ATTRIBUTES:
+                has_modifier = True
+            attributes.add(attribute := tokens.take())
+            if attribute == "returns" and outputs is None:
+                outputs = self._parse_parameters(0)
+            elif tokens.peek() == "(" and (attribute == "override" or attribute not in FUNCTION_ATTRIBUTES):
+                tokens.skip_group()
+        if tokens.peek() == "{":
+            tokens.skip_group()
+        elif has_modifier:
+            # Without a body, the word is more likely a typo such as `return (bool)`, which would lose the types.
+            unknown = min(attributes.difference(FUNCTION_ATTRIBUTES))
+            raise ValueError(f"unexpected word {unknown!r} after the parameters of {name}")
+        elif tokens.peek() not in ("", ";", "}", *ITEM_KEYWORDS) and not tokens.is_at_line_start():
+            raise tokens.error(
+                f"unexpected text after the {'parameters' if outputs is None else 'return types'}"
+            )
+        if is_kept and attributes.isdisjoint(("internal", "private")):
+            self.items.append(_Callable(scope, kind, name, inputs, outputs, frozenset(attributes)))
+
+    def _is_at_attribute(self, scope: str, kind: Kind | None) -> bool:
+        tokens = self.tokens
+        if not tokens.is_at_name() or tokens.peek() in ITEM_KEYWORDS:
+            return False
+        if tokens.peek() in FUNCTION_ATTRIBUTES:
+            return True
+        # Outside a contract the semicolon is optional, so a name on a new line starts the next declaration.
+        return kind == "function" and (bool(scope) or not tokens.is_at_line_start())
+
+    def _parse_state_variable(self, scope: str) -> None:
+        tokens, start = self.tokens, self.tokens.position
+        written, attributes = self.parse_type(0), set()
+        while tokens.peek() in VARIABLE_ATTRIBUTES:
+            attributes.add(tokens.take())
+            if tokens.peek() == "(":
+                tokens.skip_group()
+        if not tokens.is_at_name() or not (scope or attributes):
+            tokens.position = start
+            raise tokens.error("expected a declaration")
+        variable = Variable(written, tokens.take())
+        if tokens.accept("="):
+            tokens.skip_to(";", "")
+        if "public" in attributes:
+            self.items.append(_Getter(scope, variable))
+
+    def _parse_parameters(self, depth: int) -> tuple[Variable, ...]:
+        tokens = self.tokens
+        tokens.expect("(")
+        parameters: list[Variable] = []
+        while not tokens.accept(")"):
+            if parameters and not tokens.accept(","):
+                raise tokens.error("expected ',' or ')'")
+            parameters.append(self._parse_parameter(depth))
+        return tuple(parameters)
+
+    def _parse_parameter(self, depth: int) -> Variable:
+        tokens, written, is_indexed = self.tokens, self.parse_type(depth), False
+        while tokens.peek() in PARAMETER_ATTRIBUTES:
+            is_indexed |= tokens.take() == "indexed"
+        return Variable(written, tokens.take() if tokens.is_at_name() else "", is_indexed)
+
+    def parse_type(self, depth: int) -> TypeName:
+        tokens = self.tokens
+        if depth > MAX_NESTING:
+            raise tokens.error(f"types nest more than {MAX_NESTING} levels")
+        if tokens.accept("mapping"):
+            tokens.expect("(")
+            key = self._parse_parameter(depth + 1)
+            tokens.expect("=>")
+            value = self._parse_parameter(depth + 1).type
+            tokens.expect(")")
+            if tokens.peek() == "[":
+                raise tokens.error("an array of mappings is not supported: declare its getter instead")
+            return replace(value, keys=(key, *value.keys))
+        base, lengths = self._parse_base_type(depth), []
+        while tokens.accept("["):
+            length = ""
+            while tokens.peek() not in ("]", ""):
+                length += " " * bool(length) + tokens.take()
+            tokens.expect("]")
+            lengths.append(length)
+        return TypeName(base, tuple(lengths))
+
+    def _parse_base_type(self, depth: int) -> str | tuple[Variable, ...]:
+        tokens = self.tokens
+        if tokens.peek(1) == "(":
+            tokens.accept("tuple")
+        if tokens.peek() == "(":
+            return self._parse_parameters(depth + 1)
+        name = tokens.name("a type")
+        while tokens.accept("."):
+            name += "." + tokens.name()
+        if name == "address":
+            tokens.accept("payable")
+        elif name == "function" and tokens.peek() == "(":
+            tokens.skip_group()
+            while tokens.accept("external", "internal", "view", "pure", "payable"):
+                pass
+            if tokens.accept("returns"):
+                tokens.skip_group()
+        return name

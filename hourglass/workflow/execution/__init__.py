@@ -1,0 +1,1 @@
+"""The state of executions, derived from the state machine's events."""

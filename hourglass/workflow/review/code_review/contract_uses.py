@@ -1,0 +1,220 @@
+"""Checks the signatures, arguments and filters that a handler writes out, with the code that runs them later."""
+
+import ast
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from hourglass.workflow.conditions.event_filters import build_event_filter
+from hourglass.workflow.conditions.trigger_conditions import TriggerError
+from hourglass.workflow.encoding.abi import encode
+from hourglass.workflow.encoding.abi_signatures import (
+    EventSignature,
+    FunctionSignature,
+    parse_event_signature,
+    parse_function_signature,
+)
+from hourglass.workflow.encoding.abi_values import to_abi_tuple
+from hourglass.workflow.encoding.calls import Call, Contract, ContractFunction, bind_call
+from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
+from hourglass.workflow.review.code_review.rules import (
+    INVALID_CALL,
+    NEVER_MATCHES,
+    NOT_READ,
+    TUPLE_AS_TRUTH,
+    UNDECODED,
+    CodeRule,
+)
+
+Violation = tuple[ast.expr, CodeRule]
+
+
+def find_contract_misuse(function: ast.AST, names: NameResolver) -> Iterator[Violation]:
+    """Yield the uses of contracts that would fail in every run, or silently give a wrong result."""
+    checker = _Checker(names)
+    for node in ast.walk(function):
+        if isinstance(node, ast.Call | ast.Attribute | ast.Subscript):
+            try:
+                checker.check_use(node)
+            except _FilterError as error:
+                yield node, replace(NEVER_MATCHES, explanation=f"can never match, because {error}")
+            except ValueError as error:
+                yield node, replace(INVALID_CALL, explanation=f"always fails ({error})")
+        if isinstance(node, ast.Await) and checker.called_function(node.value) is not None:
+            yield node, NOT_READ
+        for value in _tested_values(node):
+            if (rule := checker.check_tested_value(value)) is not None:
+                yield value, rule
+
+
+def chain_method(node: ast.AST, names: NameResolver) -> str:
+    """Return the name of the method of `ctx.chain` that a node calls, or an empty string."""
+    match node:
+        case ast.Call(func=ast.Attribute(value=ast.Attribute(attr="chain"), attr=method)):
+            return method
+        case ast.Call(func=ast.Attribute(value=owner, attr=method)):
+            return method if names.resolve(owner).qualified_name == "hourglass.ChainReader" else ""
+    return ""
+
+
+def constant_of(node: ast.expr, names: NameResolver) -> Any:
+    """Return the constant or the member of a contract object that an expression names, or else NOTHING."""
+    return _Checker(names)._value(node)
+
+
+class _FilterError(ValueError):
+    """An event's filters can never match."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Checker:
+    names: NameResolver
+
+    def check_use(self, node: ast.Call | ast.Attribute | ast.Subscript) -> None:
+        """Raise the ValueError that the expression would raise at run time."""
+        if not isinstance(node, ast.Call):
+            self._member(node)
+            return
+        if any(isinstance(each, ast.Starred) for each in node.args):
+            # Only what precedes the star has a known position.
+            known = next(index for index, each in enumerate(node.args) if isinstance(each, ast.Starred))
+            values, is_complete = [self._value(each) for each in node.args[:known]], False
+        else:
+            values, is_complete = [self._value(each) for each in node.args], True
+        named = {each.arg: self._value(each.value) for each in node.keywords if each.arg}
+        is_complete &= len(named) == len(node.keywords)
+        called = self._value(node.func)
+        if isinstance(called, ContractFunction) and is_complete:
+            _check_call(called.functions, values, named)
+        elif isinstance(called, EventSignature):
+            _check_filters(called, values, named)
+        elif len(values) > 1 and values[1] is not NOTHING:
+            self._check_signature_use(node, values[1], values[2:], is_complete)
+        match node.func, values:
+            case ast.Attribute(attr="args"), [str(signature)] if "(" in signature:
+                parse_event_signature(signature)
+
+    def _check_signature_use(
+        self, node: ast.Call, signature: Any, values: list[Any], is_complete: bool
+    ) -> None:
+        method, name = chain_method(node, self.names), self.names.resolve(node.func).qualified_name
+        if method == "call" or name == "hourglass.call_returns_true":
+            function = parse_function_signature(signature)
+            if is_complete:
+                _check_call([function], values, {})
+        elif method == "events":
+            _check_filters(parse_event_signature(signature), values, {})
+        elif name == "hourglass.chain_event":
+            parse_event_signature(signature)
+            try:
+                doubt = build_event_filter(signature, [_or_any(value) for value in values]).doubt
+            except TriggerError as error:
+                doubt = error.detail.rstrip(".")
+            if doubt:
+                raise _FilterError(doubt)
+
+    def check_tested_value(self, node: ast.expr) -> CodeRule | None:
+        """Return the rule that an expression violates as a truth value, or in a comparison with a number."""
+        node = self.names.follow_assignments(node)
+        match node:
+            case ast.Call(func=ast.Name(id="bytes"), args=[inner]) | ast.NamedExpr(value=inner):
+                return self.check_tested_value(inner)
+            case ast.Await(value=read):
+                function = self._read_function(read)
+                if function is None:
+                    return None
+                if function.output_types is None:
+                    return UNDECODED
+                is_tuple = len(function.output_types) > 1 or "".join(function.output_types).endswith(")")
+                return TUPLE_AS_TRUTH if is_tuple else None
+        is_unread = isinstance(self._value(node), ContractFunction) or self.called_function(node) is not None
+        return NOT_READ if is_unread else None
+
+    def called_function(self, node: ast.expr) -> FunctionSignature | None:
+        """Return the function of a contract object that an expression calls. Of overloads, the first is returned."""
+        node = self.names.follow_assignments(node)
+        if isinstance(node, ast.Call) and isinstance(member := self._value(node.func), ContractFunction):
+            return min(
+                member.functions, key=lambda each: len(each.input_types) != len(node.args + node.keywords)
+            )
+        return call.function if isinstance(call := self._value(node), Call) else None
+
+    def _read_function(self, read: ast.expr) -> FunctionSignature | None:
+        match chain_method(read, self.names), read:
+            case "read", ast.Call(args=[call]):
+                return self.called_function(call)
+            case "call", ast.Call(args=[_, signature, *_]):
+                try:
+                    return parse_function_signature(self._value(signature))
+                except ValueError:
+                    pass  # The signature is unknown, or `check_use` reports it.
+        return None
+
+    def _value(self, node: ast.expr) -> Any:
+        node = self.names.follow_assignments(node)
+        try:
+            member = self._member(node)
+        except ValueError:
+            return NOTHING
+        return self.names.resolve_constant(node) if member is NOTHING else member
+
+    def _member(self, node: ast.expr) -> Any:
+        """Return the member of a contract object that an expression names. Raises ValueError if it has none."""
+        match node:
+            case ast.Attribute(value=owner, attr=name) if not hasattr(Contract, name):
+                pass
+            case ast.Subscript(value=owner, slice=ast.Constant(value=str(name))):
+                pass
+            case _:
+                return NOTHING
+        target = self.names.resolve_constant(owner)
+        return target[name] if isinstance(target, Contract) else NOTHING
+
+
+def _check_call(functions: Sequence[FunctionSignature], values: list[Any], named: dict[str, Any]) -> None:
+    problems = []
+    for function in functions:
+        try:
+            arguments = bind_call(function, tuple(values), named)
+            for parameter, value in zip(function.declaration.inputs, arguments, strict=True):
+                if value is not NOTHING:
+                    encode([parameter.type], to_abi_tuple([parameter], [value]))
+        except ValueError as error:
+            problems.append(str(error))
+    if len(problems) == len(functions):
+        raise ValueError("; ".join(problems))
+
+
+def _check_filters(event: EventSignature, values: list[Any], named: dict[str, Any]) -> None:
+    try:
+        event(*map(_or_any, values), **{name: _or_any(value) for name, value in named.items()})
+    except ValueError as error:
+        raise _FilterError(str(error)) from error
+
+
+def _or_any(value: Any) -> Any:
+    return None if value is NOTHING else value
+
+
+def _tested_values(node: ast.AST) -> Sequence[ast.expr]:
+    """Return the operands that a node uses as truth values, or compares with a number or a bool."""
+    match node:
+        case ast.If(test=value) | ast.While(test=value) | ast.IfExp(test=value) | ast.Assert(test=value):
+            return _decisive_operands(value)
+        case ast.UnaryOp(op=ast.Not(), operand=value) | ast.Call(func=ast.Name(id="bool"), args=[value]):
+            return _decisive_operands(value)
+        case ast.comprehension(ifs=values):
+            return [operand for value in values for operand in _decisive_operands(value)]
+        case ast.BoolOp(values=values):
+            # The last operand is only passed on, as in `is_due and target.performUpkeep(data)`.
+            return values[:-1]
+        case (
+            ast.Compare(left=value, comparators=[ast.Constant(value=int())])
+            | ast.Compare(left=ast.Constant(value=int()), comparators=[value])
+        ):
+            return [value]
+    return []
+
+
+def _decisive_operands(test: ast.expr) -> Sequence[ast.expr]:
+    return _decisive_operands(test.values[-1]) if isinstance(test, ast.BoolOp) else [test]

@@ -1,0 +1,117 @@
+"""Computes when a schedule is due, using the same rules as the `TimedSchedule` contract."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import date, timedelta
+from functools import lru_cache
+
+from hourglass.workflow.schedules.terms import Cron, Schedule
+
+MINUTE_S = 60
+MINUTES_OF_DAY = 1_440
+MAX_SEARCH_DAYS = 366 * 40
+"""The number of days to search for a date that matches a cron expression. Forty years are enough for every date to fall
+on every weekday.
+"""
+FIRST_DAY = date(1970, 1, 1).toordinal()
+CRON_CACHE_SIZE = 64
+"""The number of cron expressions whose matching minutes are cached."""
+
+
+@dataclass(frozen=True, slots=True)
+class NextOccurrence:
+    """The time at which a schedule is next due, which may be now."""
+
+    at: int | None
+    """The time of the occurrence that is due now, or None if none is due."""
+    later: int | None = None
+    """The time of the next occurrence. None if an occurrence is due now or the schedule has ended."""
+
+
+def find_due_occurrence(schedule: Schedule, next_at: int | None, now: int) -> NextOccurrence:
+    """Return the schedule's occurrence that is due at `now`. If none is due, return the next occurrence.
+
+    `next_at` is the time of the earliest occurrence that is still unhandled. It is None if the schedule has ended.
+    """
+    if schedule.runs == 0 or next_at is None:
+        return NextOccurrence(None)
+    if next_at > now:
+        return NextOccurrence(None, next_at)
+    if schedule.catch_up_s == 0:
+        return NextOccurrence(last_occurrence(schedule, now))
+    if next_at + schedule.catch_up_s >= now:
+        return NextOccurrence(next_at)
+    late = next_occurrence_after(schedule, now - schedule.catch_up_s - 1)
+    return NextOccurrence(None, late) if late is None or late > now else NextOccurrence(late)
+
+
+def next_occurrence_after(schedule: Schedule, after: int) -> int | None:
+    """Return the first occurrence later than `after`, or None if there is none. Intervals start at `first_at`."""
+    if schedule.interval_s:
+        passed = 0 if after < schedule.first_at else (after - schedule.first_at) // schedule.interval_s + 1
+        occurrence: int | None = schedule.first_at + passed * schedule.interval_s
+    else:
+        assert schedule.cron is not None
+        occurrence = next(
+            _occurrences_from(schedule.cron, max(after, schedule.first_at) // MINUTE_S + 1), None
+        )
+    return None if occurrence is None or (schedule.ends_at and occurrence >= schedule.ends_at) else occurrence
+
+
+def last_occurrence(schedule: Schedule, now: int) -> int:
+    """Return the last occurrence at or before `now`. The caller must ensure that one exists."""
+    until = min(now, schedule.ends_at - 1) if schedule.ends_at else now
+    if schedule.interval_s:
+        return until - (until - schedule.first_at) % schedule.interval_s
+    assert schedule.cron is not None
+    return next(_occurrences_until(schedule.cron, until // MINUTE_S))
+
+
+def _occurrences_from(cron: Cron, minute: int) -> Iterator[int]:
+    """Yield occurrence times in ascending order, starting at `minute` (minutes since the Unix epoch)."""
+    first, in_day = divmod(minute, MINUTES_OF_DAY)
+    for day in range(first, first + MAX_SEARCH_DAYS + 1):
+        if _matches_day(cron, day):
+            earliest = in_day if day == first else 0
+            yield from (
+                _to_timestamp(day, minute_of_day)
+                for minute_of_day in _matching_minutes(cron)
+                if minute_of_day >= earliest
+            )
+
+
+def _occurrences_until(cron: Cron, minute: int) -> Iterator[int]:
+    """Yield occurrence times in descending order, starting at `minute` (minutes since the Unix epoch)."""
+    first, in_day = divmod(minute, MINUTES_OF_DAY)
+    for day in range(first, -1, -1):
+        if _matches_day(cron, day):
+            last = in_day if day == first else MINUTES_OF_DAY
+            yield from (
+                _to_timestamp(day, minute_of_day)
+                for minute_of_day in reversed(_matching_minutes(cron))
+                if minute_of_day <= last
+            )
+
+
+def _matches_day(cron: Cron, day: int) -> bool:
+    when = date.fromordinal(FIRST_DAY + day)
+    is_last = (when + timedelta(days=1)).day == 1
+    by_month = cron.days >> when.day & 1 | (is_last and cron.days & 1)
+    by_week = cron.weekdays >> when.isoweekday() % 7 & 1
+    matches_day = by_month | by_week if cron.either_day else by_month & by_week
+    return bool(matches_day & cron.months >> when.month)
+
+
+def _to_timestamp(day: int, minute: int) -> int:
+    return (day * MINUTES_OF_DAY + minute) * MINUTE_S
+
+
+@lru_cache(CRON_CACHE_SIZE)
+def _matching_minutes(cron: Cron) -> tuple[int, ...]:
+    """Return the minutes of the day that match the cron expression."""
+    return tuple(
+        hour * 60 + minute
+        for hour in range(24)
+        for minute in range(60)
+        if cron.hours >> hour & 1 and cron.minutes >> minute & 1
+    )

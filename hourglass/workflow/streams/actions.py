@@ -1,0 +1,171 @@
+"""Encodes the calls that a handler returns, in the packed forms that `AllowedCalls.sol` and `StreamForwarder.sol` read.
+
+    calls  = uint64(chain ID, or 0 for the source chain) ‖ for each call: target ‖ uint16(length) ‖ calldata
+    action = forwarder ‖ uint64(block number) ‖ block hash ‖ uint32(gas limit) ‖ calls
+
+Without calls, both forms are empty. Operators therefore agree on an idle tick even if they are on different forks.
+"""
+
+import struct
+from collections.abc import Sequence
+from dataclasses import dataclass
+from types import NoneType, UnionType
+from typing import Any, TypeVar, Union, get_args, get_origin
+
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import MAX_RESULT_BYTES
+from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES
+from hourglass.workflow.encoding.calls import Call
+from hourglass.workflow.encoding.value_codecs import ValueType, type_name
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
+from hourglass.workflow.streams.latest import MAX_ACTION_BYTES
+
+T = TypeVar("T")
+ACTION_HEADER, CHAIN_ID, CALL_HEADER = struct.Struct(">20sQ32sI"), struct.Struct(">Q"), struct.Struct(">20sH")
+MAX_TICK_CALL_BYTES = MAX_ACTION_BYTES - ACTION_HEADER.size - CHAIN_ID.size
+"""The room for a tick's calls, each of which takes 22 bytes more than its calldata."""
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """The certified value of one tick of `Workflow.watch`. It is false if the handler returned no call.
+
+    Attributes:
+        calls: The calls that the forwarder makes, in order.
+        forwarder: The only contract that accepts the action.
+        block: The number of the block that the operators read on the forwarder's chain.
+        block_hash: The hash of that block.
+        gas_limit: The gas that the calls get together.
+    """
+
+    calls: tuple[Call, ...] = ()
+    forwarder: Address = ZERO_ADDRESS
+    block: BlockNumber = BlockNumber(0)
+    block_hash: bytes = bytes(WORD_BYTES)
+    gas_limit: int = 0
+
+    def __bool__(self) -> bool:
+        return bool(self.calls)
+
+
+def as_calls(value: object) -> tuple[Call, ...]:
+    """Return a handler's value as a tuple of calls. Raises HandlerError unless a forwarder could make them."""
+    calls = () if value is None else tuple(value) if isinstance(value, list) else (value,)
+    for call in calls:
+        if not isinstance(call, Call):
+            raise HandlerError(
+                Reason.HANDLER_WRONG_TYPE,
+                f"The handler returned {type_name(call)}, but declares a Call, a list of calls or None.",
+            )
+        if len(call.data) < SELECTOR_BYTES:
+            raise HandlerError(
+                Reason.HANDLER_WRONG_TYPE,
+                f"The call to {call.to} has {len(call.data)} bytes of calldata, so it names no function.",
+            )
+    if len({call.chain_id for call in calls}) > 1:
+        raise HandlerError(
+            Reason.HANDLER_WRONG_TYPE,
+            "The calls have different `chain_id`s, but a forwarder acts on one chain.",
+        )
+    return calls
+
+
+def encode_calls(value: object) -> bytes:
+    """Encode a call, a list of calls or None. Raises HandlerError."""
+    if not (calls := as_calls(value)):
+        return b""
+    if (size := _size_of(calls)) > MAX_RESULT_BYTES - CHAIN_ID.size:
+        detail = f"The calls take {size:,} bytes; the limit is {MAX_RESULT_BYTES - CHAIN_ID.size:,}."
+        raise HandlerError(Reason.RESULT_TOO_LARGE, detail)
+    packed = (CALL_HEADER.pack(call.to, len(call.data)) + call.data for call in calls)
+    return CHAIN_ID.pack(calls[0].chain_id or 0) + b"".join(packed)
+
+
+def decode_calls(data: bytes) -> list[Call]:
+    """Decode the output of `encode_calls`. Raises ValueError."""
+    if not data:
+        return []
+    calls, start = list[Call](), CHAIN_ID.size
+    chain_id = int.from_bytes(data[:start]) or None
+    while start < len(data) or not calls:
+        if len(data) < start + CALL_HEADER.size:
+            raise ValueError(f"a call's header is cut off at byte {start}")
+        target, length = CALL_HEADER.unpack_from(data, start)
+        start += CALL_HEADER.size + length
+        if len(data) < start or length < SELECTOR_BYTES:
+            raise ValueError(f"a call has the invalid length {length}")
+        calls.append(Call(Address(target), data[start - length : start], chain_id=chain_id))
+    return calls
+
+
+def encode_action(action: Action) -> bytes:
+    """Encode a tick's value. Raises HandlerError if the calls do not fit."""
+    if not action:
+        return b""
+    if (size := _size_of(action.calls)) > MAX_TICK_CALL_BYTES:
+        raise HandlerError(
+            Reason.RESULT_TOO_LARGE,
+            f"The calls take {size:,} bytes, but a tick carries at most {MAX_TICK_CALL_BYTES:,}. Return fewer calls, "
+            "and the rest in the next tick. For a longer call, watch in a stream with `until=True`, and return the "
+            "call from a phase with `when=found(…)`.",
+        )
+    header = ACTION_HEADER.pack(action.forwarder, action.block, action.block_hash, action.gas_limit)
+    return header + encode_calls(list(action.calls))
+
+
+def decode_action(data: bytes) -> Action:
+    """Decode a tick's value. Raises ValueError."""
+    if not data:
+        return Action()
+    if not ACTION_HEADER.size < len(data) <= MAX_ACTION_BYTES:
+        raise ValueError(f"an action cannot have {len(data)} bytes")
+    forwarder, block, block_hash, gas_limit = ACTION_HEADER.unpack_from(data)
+    calls = tuple(decode_calls(data[ACTION_HEADER.size :]))
+    return Action(calls, Address(forwarder), block, block_hash, gas_limit)
+
+
+def describe_calls(calls: Sequence[Call]) -> str:
+    """Return each call's selector and target, for display."""
+    return ", ".join(f"call 0x{call.data[:SELECTOR_BYTES].hex()} to {call.to}" for call in calls) or "no call"
+
+
+def _size_of(calls: Sequence[Call]) -> int:
+    return sum(CALL_HEADER.size + len(call.data) for call in calls)
+
+
+def _decode_one(data: bytes) -> Call | None:
+    if len(calls := decode_calls(data)) > 1:
+        raise ValueError(f"expected one call, not {len(calls)}")
+    return calls[0] if calls else None
+
+
+def _encode_one(value: object) -> bytes:
+    if isinstance(value, list):
+        raise HandlerError(Reason.HANDLER_WRONG_TYPE, "The handler returned a list, but declares one Call.")
+    return encode_calls(value)
+
+
+class _CallsType(ValueType[T]):
+    """A codec whose values have several Python types, which `to_bytes` checks."""
+
+    __slots__ = ()
+
+    def encode(self, value: Any) -> bytes:
+        return self.to_bytes(value)
+
+
+ACTION = ValueType(Action, "packed action, for a StreamForwarder", encode_action, decode_action)
+CALL: ValueType[Call | None] = _CallsType(
+    Call, "packed calls, for a ResultForwarder", _encode_one, _decode_one
+)
+CALLS: ValueType[list[Call]] = _CallsType(list[Call], CALL.abi, encode_calls, decode_calls)
+
+
+def calls_codec_of(annotation: object) -> ValueType[Any] | None:
+    """Return the codec for a return annotation of `Call` or `list[Call]`, with or without None, and otherwise None."""
+    members = get_args(annotation) if get_origin(annotation) in (Union, UnionType) else (annotation,)
+    kinds = [member for member in members if member is not NoneType]
+    if not kinds or any(kind not in (Call, list[Call]) for kind in kinds):
+        return None
+    return CALL if kinds == [Call] else CALLS
