@@ -12,10 +12,10 @@ from agent.checks import Rejection
 from agent.starting_event_checks import StartingEventChecks
 from agent.verification.pipeline import ExecutionOrigin, VerifiedEvent
 from hourglass.certificate.slots import ContractKind
-from hourglass.chain.authorization import Authorization
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
+from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.starting_event import locate_starting_event
 from hourglass.chain.port import Chain, ExecutionView
-from hourglass.chain.starting_event import locate_starting_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -22,9 +22,9 @@ from agent.remote_deliveries import AlwaysDelivered
 from agent.signing_times import dated_parts, earliest_condition_time
 from agent.view_conditions import ViewCalls
 from hourglass.certificate.digests import approval_digest
-from hourglass.chain.approvals import explain_prefixed_approval, verified_approvals
-from hourglass.chain.handler_reads import to_seen_event
+from hourglass.chain.executions.approvals import explain_prefixed_approval, verified_approvals
 from hourglass.chain.port import Chain, ChainLog
+from hourglass.chain.reading.handler_reads import to_seen_event
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import Condition, DynamicCondition, alarm_phases_in

@@ -14,7 +14,7 @@ from agent.sandbox.quota import MIB, Quota
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import MAX_WORKFLOW_LABELS, AgentStream, count_by_workflow
 from agent.slashing import notices
-from hourglass.chain.releases import MAX_ANNOUNCEMENTS
+from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
 from messages.types import (

@@ -40,9 +40,9 @@ from hourglass.bls.signatures import default_backend
 from hourglass.bus.port import Bus
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
-from hourglass.chain.authorization import Accounts, Authorization
 from hourglass.chain.client import EvmChain
-from hourglass.chain.initiators import EvmInitiators
+from hourglass.chain.contracts.initiators import EvmInitiators
+from hourglass.chain.executions.authorization import Accounts, Authorization
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.port import TaskMailbox

@@ -7,9 +7,9 @@ from typing import Any
 
 from agent.other_chains import OtherChain, OtherChains
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.destination_config import AgentChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.errors import ChainError, ConfigError

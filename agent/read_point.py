@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from agent.checks import ChainSnapshot
 from agent.signing_times import DatedPart
 from hourglass.certificate.slots import ContractKind, ObservationSlot
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block, Chain, ChainLog, ChainState, PhaseView
 from hourglass.errors import ChainError

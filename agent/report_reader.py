@@ -11,10 +11,10 @@ from typing import Any
 
 from agent.checks import Rejection, ReportSnapshot
 from hourglass.certificate.report_expiry import signable_reports
-from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import format_contract_error
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.decoding import format_contract_error
+from hourglass.chain.executions.report_finality import is_completed_by_block, last_final_block
 from hourglass.chain.port import Chain, PhaseView
-from hourglass.chain.report_finality import is_completed_by_block, last_final_block
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason

@@ -14,7 +14,7 @@ from functools import partial
 
 import structlog
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block, Chain, ChainLog

@@ -10,7 +10,7 @@ from hourglass.chain.block_time import DatedBlock
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block, Chain
-from hourglass.chain.tick_blocks import TickBlock, TickBlockFinder
+from hourglass.chain.reading.tick_blocks import TickBlock, TickBlockFinder
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Tick

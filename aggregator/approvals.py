@@ -12,7 +12,7 @@ from typing import Any
 
 from aggregator.sources.phases import PhaseSource
 from hourglass.certificate.digests import approval_digest
-from hourglass.chain.approvals import verified_approvals
+from hourglass.chain.executions.approvals import verified_approvals
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.records.approvals import multisig_conditions

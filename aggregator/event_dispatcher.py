@@ -3,7 +3,7 @@
     blocks ─▶ AllEvents (the events of every contract) ─▶ EventDispatcher ─▶ each EventSubscriber
 
 This module handles reorgs, confirmations, backfill, and events that an endpoint has omitted. No cursor is stored: the
-dispatcher starts near the head block and backfills older events concurrently (`hourglass/chain/past_events.py`).
+dispatcher starts near the head block and backfills older events concurrently (`hourglass/chain/events/past_events.py`).
 """
 
 import asyncio
@@ -15,8 +15,8 @@ from typing import Any, Protocol
 import structlog
 
 from aggregator.leader_rotation import retry_forever
-from hourglass.chain.past_events import FIRST_BLOCKS, AllEvents, BackfillBatch, watch_with_backfill
-from hourglass.chain.watcher import HeadAdvanced, Reorged
+from hourglass.chain.events.past_events import FIRST_BLOCKS, AllEvents, BackfillBatch, watch_with_backfill
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged
 from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.execution.state import IllegalTransitionError
 from hourglass.workflow.identifiers import BlockNumber

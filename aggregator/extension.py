@@ -29,7 +29,7 @@ from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
-from hourglass.chain.past_events import EventContract
+from hourglass.chain.events.past_events import EventContract
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender

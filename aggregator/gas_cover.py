@@ -12,18 +12,18 @@ from typing import Any, NamedTuple
 from aggregator.sending_order import SendFor
 from hourglass.chain.calls import Call, CheckPhaseTimeout, FeeQuote, Receipt, SubmitPhaseResult
 from hourglass.chain.endpoints.shared_reads import CachedRead
+from hourglass.chain.events.past_events import BackfillBatch
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.at_cost import Cover
 from hourglass.chain.fees.covers import Covers, describe_shortfall, least_lock_wei
 from hourglass.chain.fees.measured_gas import AT_COST_RESULT, AT_COST_STREAM
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.transactions.batches import FLOOR_GAS_PER_BYTE
 from hourglass.chain.transactions.measured_gas import max_certificate_gas, submission_gas
 from hourglass.chain.transactions.pricing import TransactionCause, cap_tip_to_refund
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import StoragePrices
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason

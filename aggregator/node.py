@@ -60,8 +60,8 @@ from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.endpoints.shared_reads import CachedRead
+from hourglass.chain.events.past_events import AllEvents, EventContract
 from hourglass.chain.fees.covers import Covers
-from hourglass.chain.past_events import AllEvents, EventContract
 from hourglass.chain.port import Block, Chain
 from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.chain.tasks.port import TaskMailbox

@@ -68,8 +68,8 @@ from hourglass.chain.calls import (
     SubmitPhaseResult,
     SubmitTaskResult,
 )
-from hourglass.chain.contract_errors import FINAL_REASONS
 from hourglass.chain.endpoints.shared_reads import CachedRead
+from hourglass.chain.reverts.contract_errors import FINAL_REASONS
 from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import BusError, ChainError, DecodeError, RefusedError, RevertedError, SignerError
 from hourglass.reasons import NODE_BLOCKING_REASONS, Reason

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from aggregator.sources.chain_cache import ChainCache
-from hourglass.chain.authorization import Accounts, Authorization
 from hourglass.chain.calls import Call, CheckPhaseTimeout, SubmitPhaseResult
+from hourglass.chain.executions.authorization import Accounts, Authorization
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError

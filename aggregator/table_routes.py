@@ -13,9 +13,9 @@ from aiohttp import web
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.state_reader import MAX_TABLES, TableId
+from hourglass.chain.reading.state_reader import MAX_TABLES, TableId
 from hourglass.chain.tables.copies import encode_copy
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError

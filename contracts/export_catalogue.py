@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from hourglass.chain.codec import SELECTOR_BYTES, canonical_signature
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, canonical_signature
 from hourglass.common.keccak import keccak
 
 Entry = dict[str, Any]

@@ -2,10 +2,10 @@
 
 from fee_vaults import create
 
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.receivers import RESULT_CONSUMER_INTERFACE_ID

@@ -14,8 +14,8 @@ from real_safe import RealSafe
 from safe_commands import SafeUser
 
 from hourglass.bls.signatures import SecretKey
-from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import Account, Call, Receipt
+from hourglass.chain.contracts.call_descriptions import describe_call
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer

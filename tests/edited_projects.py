@@ -14,8 +14,8 @@ import yaml
 from fee_vaults import open_at_cost_vault
 from shared_chain import SharedChain
 
-from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.contracts.call_descriptions import describe_call
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer

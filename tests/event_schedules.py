@@ -1,6 +1,6 @@
 """The schedules that start executions for events, and the occurrences that are due."""
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurrence, Schedules
 

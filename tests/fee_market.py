@@ -17,9 +17,9 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, phase_message_hash
 from hourglass.certificate.slots import Slot
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender

@@ -8,8 +8,8 @@ from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeSchedule, FeeVault
 from hourglass.chain.transactions.account import load_account

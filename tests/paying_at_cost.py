@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from shared_chain import evm
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.chain_under_test import ChainUnderTest

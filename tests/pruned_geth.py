@@ -14,7 +14,7 @@ from system_tools import unavailable
 from waiting import TIMEOUT_S, eventually
 
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS, TABLE_REGISTRY
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.errors import ChainError

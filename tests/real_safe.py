@@ -18,8 +18,8 @@ from transactions import transact
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
-from hourglass.chain.codec import Contract
-from hourglass.chain.create2 import FACTORY, SALT
+from hourglass.chain.contracts.create2 import FACTORY, SALT
+from hourglass.chain.encoding.codec import Contract
 from hourglass.chain.transactions.storage_costs import read_storage_prices
 from hourglass.common.keccak import keccak
 from hourglass.testing.anvil import Anvil

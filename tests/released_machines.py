@@ -1,7 +1,7 @@
 """State machines of earlier releases, as they are deployed on many chains."""
 
-from hourglass.chain.builds import builds_of
-from hourglass.chain.codec import Contract
+from hourglass.chain.contracts.builds import builds_of
+from hourglass.chain.encoding.codec import Contract
 from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address

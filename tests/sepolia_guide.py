@@ -25,8 +25,8 @@ from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.chain.transactions.sender import TransactionSender

@@ -10,7 +10,7 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certification import AnyTable, decode_certificate, verify_certificate_for_curve
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.errors import RefusedError
 from hourglass.testing.anvil import Anvil

@@ -15,7 +15,7 @@ import structlog
 
 from agent.journal.pruning import PRUNE_BATCH_SIZE, RETENTION_S
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
-from hourglass.chain.tick_blocks import TickBlock
+from hourglass.chain.reading.tick_blocks import TickBlock
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.runtime.disk_sync import SQLITE_PRAGMAS
 from hourglass.settings.usage_errors import invalid_config_error

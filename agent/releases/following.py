@@ -4,7 +4,7 @@ import asyncio
 
 from agent.releases import policy
 from agent.releases.state import CreatorState
-from hourglass.chain.releases import MAX_ANNOUNCEMENTS
+from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
 from messages.releases import ReleaseStatus
 
 MAX_RECORDS = 2 * MAX_ANNOUNCEMENTS

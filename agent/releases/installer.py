@@ -19,7 +19,7 @@ from agent.releases.config import CreatorConfig
 from agent.releases.folder import CreatorFolder, write_atomically
 from agent.releases.policy import Decision, evictions
 from agent.sandbox.confinement import Confinement
-from hourglass.chain.releases import Announcement
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, open_bundle, unpack

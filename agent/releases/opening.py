@@ -16,7 +16,7 @@ from agent.sandbox.quota import CHAIN_READ_SLOTS
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus.store import BundleStore
 from hourglass.chain.client import EvmChain
-from hourglass.chain.releases import open_releases
+from hourglass.chain.contracts.releases import open_releases
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.releases.sandbox_waiver import SandboxWaiver
 

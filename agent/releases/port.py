@@ -8,8 +8,8 @@ from typing import NamedTuple, Protocol
 from agent.other_chains import OtherChains
 from agent.performers.port import Performer
 from agent.sandbox.quota import Quota
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.chain.port import Chain
-from hourglass.chain.releases import Announcement
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets

@@ -9,7 +9,7 @@ from agent.releases.installer import Installation
 from agent.releases.jobs import Job
 from agent.releases.state import CreatorState
 from agent.sandbox.confinement import protected_paths
-from hourglass.chain.releases import Announcement
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 

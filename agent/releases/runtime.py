@@ -21,7 +21,7 @@ from hourglass.bus.fetch import fetch_bundle
 from hourglass.bus.mirrors import create_mirror_guard
 from hourglass.bus.store import BundleStore
 from hourglass.chain.config import ConnectionConfig
-from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
+from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS, Announcement
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.releases.sandbox_waiver import SandboxWaiver

@@ -17,7 +17,7 @@ from agent.releases.policy import Decision, Record
 from agent.releases.port import ReleaseReport
 from agent.releases.retries import Retries
 from agent.releases.state_depth import StateDepths
-from hourglass.chain.releases import Announcement
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 from hourglass.secrets.host_paths import hide_paths

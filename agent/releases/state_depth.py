@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from agent.other_chains import OtherChains
-from hourglass.chain.history_probes import keeps_state, pinned_read_age_s
 from hourglass.chain.port import ChainState
+from hourglass.chain.reading.history_probes import keeps_state, pinned_read_age_s
 from hourglass.errors import HourglassError
 from messages.releases import ReleaseState, ReleaseStatus
 

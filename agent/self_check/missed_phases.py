@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache

@@ -3,9 +3,9 @@
 from agent.slashing.log_window import REORG_BLOCKS, LogWindow
 from agent.slashing.notices import MAX_NOTICES
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.slashing import SENTENCE_OF, SLASHER, Stage, view_slasher
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block, ChainLog
-from hourglass.chain.slashing import SENTENCE_OF, SLASHER, Stage, view_slasher
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 

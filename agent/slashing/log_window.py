@@ -7,8 +7,8 @@ from typing import Generic, TypeVar
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, read_in_ranges, sparse_search_range_size
-from hourglass.chain.history_probes import require_logs_of
 from hourglass.chain.port import ChainLog
+from hourglass.chain.reading.history_probes import require_logs_of
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber

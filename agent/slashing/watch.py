@@ -25,9 +25,8 @@ from agent.slashing.notices import (
 from hourglass.chain.block_time import BlockSpan, measure_block_time_s
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.operator_keys import open_operator_keys
-from hourglass.chain.port import Block, ChainLog
-from hourglass.chain.slashing import (
+from hourglass.chain.contracts.operator_keys import open_operator_keys
+from hourglass.chain.contracts.slashing import (
     OPERATOR_SLASHED,
     SEARCH_SPAN,
     SLASHER_UPDATED,
@@ -39,6 +38,7 @@ from hourglass.chain.slashing import (
     read_leave_deadline,
     read_slashers,
 )
+from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import BusError, ChainError
 from hourglass.workflow.identifiers import Address, OperatorSetId
 

@@ -25,7 +25,7 @@ from aggregator.console.formats import (
     phase_display_state,
 )
 from aggregator.console.overview import Bar, Events, PhaseGraph, Times, build_gantt_chart, build_phase_graph
-from hourglass.chain.contract_errors import reason_for_failed_start
+from hourglass.chain.reverts.contract_errors import reason_for_failed_start
 from hourglass.reasons import Reason
 from hourglass.records.approvals import approval_states, parse_approvals
 from hourglass.records.result_text import DecodedResult

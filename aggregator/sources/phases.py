@@ -16,8 +16,8 @@ from hourglass.bus.port import Bus
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.block_time import MAX_REWIND_SPAN
-from hourglass.chain.past_events import BackfillBatch
-from hourglass.chain.phase_inputs import dependency_results, read_open_attempt
+from hourglass.chain.events.past_events import BackfillBatch
+from hourglass.chain.executions.phase_inputs import dependency_results, read_open_attempt
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.past_events import BackfillBatch
+from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import BlockNumber, ChainTime

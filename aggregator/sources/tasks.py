@@ -12,7 +12,7 @@ from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
-from hourglass.chain.past_events import BackfillBatch
+from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.port import Chain
 from hourglass.chain.tasks.as_phase import as_phase_started, task_signing_slot, task_to_phase_definition
 from hourglass.chain.tasks.open_tasks import TaskIndex

@@ -21,8 +21,8 @@ import structlog
 
 from aggregator.leader_rotation import LeaderRotation, RetryState, min_backoff_s
 from aggregator.supervision import supervise
-from hourglass.chain.past_events import BackfillBatch
-from hourglass.chain.watcher import HeadAdvanced
+from hourglass.chain.events.past_events import BackfillBatch
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import NODE_BLOCKING_REASONS, Reason

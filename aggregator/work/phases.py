@@ -27,8 +27,8 @@ from aggregator.work.base import Work
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.past_events import BackfillBatch
-from hourglass.chain.watcher import HeadAdvanced
+from hourglass.chain.events.past_events import BackfillBatch
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, OperatorSetId, Tick

@@ -11,7 +11,7 @@ from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from hourglass.chain.calls import CheckPhaseTimeout
-from hourglass.chain.watcher import HeadAdvanced
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.workflow.execution.events import PhaseStarted
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from generators import notices
 from generators.prose import NOTE, table
 from generators.solidity import CustomError, Parameter, parse_errors
-from hourglass.chain.contract_errors import reason_for_contract_error
+from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 
 ROOT = Path(__file__).parents[2]

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.deployment import MANAGER
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.workflow.identifiers import Address
 
 

@@ -5,9 +5,9 @@ from enum import IntEnum
 
 from hourglass.avs.deployment import Site
 from hourglass.avs.steps.ownership import OWNER_ROLES
-from hourglass.chain.account_code import DELEGATION_PREFIX
-from hourglass.chain.safe import SAFE
-from hourglass.chain.timelock import Timelock
+from hourglass.chain.contracts.account_code import DELEGATION_PREFIX
+from hourglass.chain.contracts.safe import SAFE
+from hourglass.chain.contracts.timelock import Timelock
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 FIRST_MODULE = Address((1).to_bytes(ADDRESS_BYTES, "big"))

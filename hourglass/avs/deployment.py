@@ -9,8 +9,8 @@ from hourglass.avs.history import Grants, History
 from hourglass.avs.record import ChainRecord
 from hourglass.avs.slasher import SlashingScope
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import SALT, compute_create2_address
+from hourglass.chain.contracts.create2 import SALT, compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.workflow.identifiers import Address
 
 MACHINE, TIMELOCK, REGISTRAR = "WorkflowStateMachine", "TimelockController", "WorkflowAVSRegistrar"

@@ -15,10 +15,10 @@ from hourglass.avs.log_cache import LogCache
 from hourglass.avs.record import Record
 from hourglass.avs.slashing_contracts import place_slashing
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import SALT
+from hourglass.chain.contracts.create2 import SALT
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
-from hourglass.chain.view_calls import ContractCalls
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason

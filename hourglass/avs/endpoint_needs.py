@@ -11,13 +11,13 @@ from hourglass.chain.config import ChainConfig, ConnectionConfig
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.endpoints.urls import mask_url
-from hourglass.chain.history_probes import (
+from hourglass.chain.quorum_limits import DAY_S
+from hourglass.chain.reading.history_probes import (
     keeps_logs_since_deployment,
     keeps_state,
     pinned_read_age_s,
     widest_log_range,
 )
-from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.tables.copies import serves_copies
 from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import ARCHIVE_ADVICE

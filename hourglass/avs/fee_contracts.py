@@ -2,7 +2,7 @@
 
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.deployment import MACHINE, Site
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason

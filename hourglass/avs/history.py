@@ -6,10 +6,10 @@ from functools import partial
 from hourglass.avs.log_cache import LogCache, Search, Topics
 from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block, require_block
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.roles import current_holders, granted_pairs
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import ChainLog
-from hourglass.chain.roles import current_holders, granted_pairs
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import Address, BlockNumber, TxHash

@@ -22,8 +22,8 @@ from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.certificate.key_registration import KeyRegistration
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
-from hourglass.chain.equivocation_judge import Judge
+from hourglass.chain.contracts.equivocation_judge import Judge
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason

@@ -14,10 +14,10 @@ from hourglass.avs.open_attempts import OpenAttempt, find_open_attempts
 from hourglass.chain.block_time import measure_block_time_s
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
+from hourglass.chain.contracts.operator_keys import OperatorKeys
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, declare_functions, load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.operator_keys import OperatorKeys
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError

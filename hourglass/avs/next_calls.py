@@ -7,7 +7,7 @@ from itertools import takewhile
 from hourglass.avs.changes import Change
 from hourglass.avs.deployment import Site
 from hourglass.avs.steps.ownership import proposers
-from hourglass.chain.timelock import Timelock
+from hourglass.chain.contracts.timelock import Timelock
 from hourglass.workflow.identifiers import Address
 
 

@@ -6,7 +6,7 @@ from math import ceil
 from hourglass.chain.block_time import measure_block_time_s
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 CORE = "LocalAllocationManager"

@@ -3,9 +3,9 @@
 from hourglass.avs.config import CORE_NAMES, DestinationChain
 from hourglass.avs.deployment import MACHINE, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
 from hourglass.avs.steps.ownership import proposers
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import FACTORY
-from hourglass.chain.timelock import Timelock
+from hourglass.chain.contracts.create2 import FACTORY
+from hourglass.chain.contracts.timelock import Timelock
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

@@ -7,7 +7,7 @@ from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Sit
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.operator_table import OperatorInfo
-from hourglass.chain.codec import declare_functions, load_contract
+from hourglass.chain.encoding.codec import declare_functions, load_contract
 from hourglass.chain.fees.tokens import ERC20
 from hourglass.common.amounts import ETHER_DECIMALS
 from hourglass.workflow.identifiers import Address, StakeWeight

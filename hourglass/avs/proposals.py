@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 from hourglass.avs.history import History
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import declare_functions, load_contract
-from hourglass.chain.view_batches import MAX_VIEWS
+from hourglass.chain.encoding.codec import declare_functions, load_contract
+from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 
 

@@ -27,14 +27,14 @@ from hourglass.certificate.ticks import (
     verify_tick_signatures,
 )
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import SELECTOR_BYTES, declare_functions
-from hourglass.chain.port import PhaseView
-from hourglass.chain.submitted_certificate import (
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, declare_functions
+from hourglass.chain.encoding.submitted_certificate import (
     FIELDS_OFFSET,
     MAX_TIMESTAMP,
     decode_verified_certificate,
     find_certificates,
 )
+from hourglass.chain.port import PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, FeedValue, values_in

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.slasher import SlashingScope
 from hourglass.chain.block_time import estimate_span_start_block
-from hourglass.chain.slashing import (
+from hourglass.chain.contracts.slashing import (
     OPERATOR_SLASHED,
     SEARCH_SPAN,
     SLASHER_UPDATED,

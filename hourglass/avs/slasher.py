@@ -10,14 +10,14 @@ from typing import Any, Self
 
 from hourglass.avs.history import History
 from hourglass.avs.log_cache import LogCache
-from hourglass.chain.builds import builds_of
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.contracts.builds import builds_of
+from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.contracts.roles import ROLES
+from hourglass.chain.contracts.slashing import SENTENCE_OF, Stage, view_slasher
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import ChainLog
-from hourglass.chain.roles import ROLES
-from hourglass.chain.slashing import SENTENCE_OF, Stage, view_slasher
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, OperatorSetId
 

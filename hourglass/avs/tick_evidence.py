@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from hourglass.avs.signed_values import Claim, SignedValue
 from hourglass.chain.block_time import DatedBlock, require_block
-from hourglass.chain.execution_events import events_of_execution
+from hourglass.chain.events.execution_events import events_of_execution
 from hourglass.chain.port import Block, Chain
-from hourglass.chain.tick_blocks import TickBlock, TickBlockFinder
+from hourglass.chain.reading.tick_blocks import TickBlock, TickBlockFinder
 from hourglass.errors import ChainError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import PhaseStarted

@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from hourglass.certificate.ecdsa import EcdsaSigner, sign_digest
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent

@@ -9,20 +9,20 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.opening import create_head_notifier, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection, isolated
-from hourglass.chain.event_reader import EventReader
-from hourglass.chain.handler_reads import HandlerReads
 from hourglass.chain.port import Block
-from hourglass.chain.state_reader import StateReader
+from hourglass.chain.reading.event_reader import EventReader
+from hourglass.chain.reading.handler_reads import HandlerReads
+from hourglass.chain.reading.state_reader import StateReader
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.transactions.estimates import GasEstimates
 from hourglass.chain.transactions.raw_transactions import TransactionSubmitter
-from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainId, TxHash

@@ -4,10 +4,10 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from hourglass.chain import decoding
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract
+from hourglass.chain.encoding import decoding
+from hourglass.chain.encoding.codec import Contract
 from hourglass.chain.port import Block
 from hourglass.workflow.identifiers import Address, BlockNumber
 

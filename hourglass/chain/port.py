@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.chain.view_batches import ViewCall
+from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter
 from hourglass.workflow.execution.events import LoggedEvent
@@ -37,8 +37,8 @@ from hourglass.workflow.phases import PhaseType
 
 if TYPE_CHECKING:
     from hourglass.certificate.certification import AnyTable
-    from hourglass.chain.call_batches import CallOutcome
     from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
+    from hourglass.chain.encoding.call_batches import CallOutcome
     from hourglass.chain.endpoints.new_blocks import HeadNotifier
     from hourglass.chain.transactions.plan import TransactionPlan
 

@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Trigger
+from hourglass.chain.executions.results import is_stale, read_phase_result
 from hourglass.chain.port import ExecutionView, PhaseView
-from hourglass.chain.results import is_stale, read_phase_result
 from hourglass.client.safe import acting_connection
 from hourglass.errors import ChainError, ConfigError, ExecutionError
 from hourglass.operations.cancelling import cancel

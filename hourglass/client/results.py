@@ -10,8 +10,8 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.chain.block_time import SETTLED_SPAN, measure_block_time_s
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.chain.port import Block, ExecutionView
-from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.client.cursor import Cursor
 from hourglass.client.execution import Execution, resolve_phase_index
 from hourglass.common.keccak import keccak

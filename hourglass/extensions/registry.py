@@ -5,7 +5,7 @@ from functools import partial
 
 from aggregator.extension import ExtensionFactory, NodeCore
 from aggregator.metrics import METRICS as CORE_METRICS
-from hourglass.chain.past_events import EventContract
+from hourglass.chain.events.past_events import EventContract
 from hourglass.extensions.delivery.audit.metrics import METRICS as AUDIT_METRICS
 from hourglass.extensions.delivery.contracts.port import Deliveries
 from hourglass.extensions.delivery.contracts.reports_port import Reports

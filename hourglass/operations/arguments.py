@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from hourglass.chain.execution_workflow import fetch_execution_workflow as fetch_execution_workflow
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow as fetch_execution_workflow
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import PhaseIndex

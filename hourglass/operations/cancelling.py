@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection
 
 from hourglass.chain.calls import Call, CancelExecution, Receipt
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules

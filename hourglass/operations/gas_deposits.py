@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, MAX_RELAYERS, build_call
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error

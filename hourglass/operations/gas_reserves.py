@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.gas_reserves import (
     GasReserve,

@@ -4,11 +4,11 @@ from dataclasses import dataclass, replace
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.operator_set_checks import check_table_lifetimes
-from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import RegisterWorkflow
+from hourglass.chain.contracts.registration import register as register_next
+from hourglass.chain.contracts.registration import require_hash_storage, sync_hash_only_phases
+from hourglass.chain.encoding.calldata import encode_calldata
 from hourglass.chain.fees.vault import FeeVault, Price
-from hourglass.chain.registration import register as register_next
-from hourglass.chain.registration import require_hash_storage, sync_hash_only_phases
 from hourglass.chain.tables.operator_sets import table_limits
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none, set_consumers

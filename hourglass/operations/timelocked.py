@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from hourglass.chain.calls import CallContract, Receipt
-from hourglass.chain.timelock import Timelock
+from hourglass.chain.contracts.timelock import Timelock
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error

@@ -11,9 +11,9 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certification import AnyCertificate, signers_of
 from hourglass.certificate.slots import phase_slot, task_slot
 from hourglass.chain.client import EvmChain
+from hourglass.chain.encoding.submitted_certificate import decode_verified_certificate, extract_certificate
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain
-from hourglass.chain.submitted_certificate import decode_verified_certificate, extract_certificate
 from hourglass.chain.tasks.as_phase import (
     as_phase_started,
     build_task_phase_definition,

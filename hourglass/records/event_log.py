@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
-from hourglass.chain.execution_events import events_of_execution
+from hourglass.chain.events.execution_events import events_of_execution
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason

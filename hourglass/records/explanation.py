@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from hourglass.chain.contract_errors import reason_for_failed_start
+from hourglass.chain.reverts.contract_errors import reason_for_failed_start
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.records.attempt import PhaseAttempt

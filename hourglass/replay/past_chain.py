@@ -11,8 +11,8 @@ from agent.condition import ConditionMet, reconstruct_condition_met
 from agent.handlers import Handlers, Invocation
 from agent.other_chains import OtherChains
 from agent.read_point import ReadBlock, first_block_at_or_after, read_point_of
+from hourglass.chain.executions.starting_event import find_starting_event, locate_starting_event
 from hourglass.chain.port import Chain
-from hourglass.chain.starting_event import find_starting_event, locate_starting_event
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode

@@ -19,8 +19,8 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, Receipt, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.port import Chain, PhaseView
-from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.deployment import (
     LOCAL_AVS,

@@ -16,7 +16,7 @@ from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.local_networks import LOCAL_AVS as LOCAL_AVS
 from hourglass.chain.local_networks import NETWORK_SLOT
 from hourglass.chain.transactions.encoding import compute_create_address, signed_transaction

@@ -168,7 +168,7 @@ def preload_libraries() -> None:
     from aggregator.config import AggregatorConfig
     from aggregator.console.rendering import precompile_templates
     from hourglass.bls.signatures import default_backend
-    from hourglass.chain.codec import load_contract
+    from hourglass.chain.encoding.codec import load_contract
     from hourglass.keystores.encryption import IV_BYTES, aes_128_ctr
 
     default_backend()

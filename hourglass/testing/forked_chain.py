@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.chain.anvil.relay import fork_arguments, is_state_missing, serve_reads
-from hourglass.chain.create2 import FACTORY
+from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError

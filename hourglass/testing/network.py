@@ -33,8 +33,8 @@ from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.calls import Account, CancelExecution, ExecuteWorkflow, Trigger
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.port import ExecutionView
-from hourglass.chain.registration import register
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.consumers import set_consumers

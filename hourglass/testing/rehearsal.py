@@ -12,7 +12,7 @@ from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.values import CURVE_TYPES
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil

@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.codec import load_contract
 from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, default_min_stake
-from hourglass.chain.view_calls import ContractCalls
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import Deployment, DeploymentScript, OperatorSetRef
 from hourglass.workflow.identifiers import Address, ChainId

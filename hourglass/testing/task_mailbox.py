@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.chain.transactions.sender import TransactionSender

@@ -15,9 +15,9 @@ from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import report_slot
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.chain.calldata import batch_calldata
 from hourglass.chain.calls import CallContract, Receipt
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.calldata import batch_calldata
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees import gas_deposits
 from hourglass.chain.fees.pools import AbsenceReport, Pools, PoolTable
 from hourglass.chain.fees.recounts import Recounts, StreamId

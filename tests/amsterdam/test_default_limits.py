@@ -22,8 +22,8 @@ from hourglass.certificate.digests import expiring_report_id, message_hash, repo
 from hourglass.certificate.report_expiry import next_expiry
 from hourglass.certificate.slots import report_slot
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.batches import MAX_BATCH_CALLS
 from hourglass.chain.transactions.measured_gas import max_certificate_gas
 from hourglass.common.keccak import keccak

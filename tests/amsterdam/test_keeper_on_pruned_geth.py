@@ -18,7 +18,7 @@ from waiting import eventually
 
 from hourglass.avs.deployment import TABLE_REGISTRY
 from hourglass.certificate.ecdsa import address_of
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.cli.avs.init import Draft
 from hourglass.cli.avs.outputs import write_text

@@ -10,8 +10,8 @@ from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak

@@ -7,7 +7,7 @@ import pytest
 from real_safe import RealSafe
 from safe_commands import SafeUser
 
-from hourglass.chain.create2 import FACTORY
+from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registrations

@@ -9,7 +9,7 @@ from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
 from vectors import load
 
-from hourglass.chain.other_errors import decode_external_error
+from hourglass.chain.reverts.other_errors import decode_external_error
 
 CONTRACTS: dict[str, dict[str, dict[str, str]]] = load("abi_identifiers")["contracts"]
 LENGTHS = {"functions": 4, "events": 32, "errors": 4}

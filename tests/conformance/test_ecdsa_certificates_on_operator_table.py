@@ -13,7 +13,7 @@ from eth_utils.abi import abi_to_signature
 from transactions import transact
 from vectors import load, raw
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.testing.anvil import Anvil
 from hourglass.workflow.identifiers import Address

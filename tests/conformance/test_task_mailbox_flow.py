@@ -13,7 +13,7 @@ from verifier import deploy, published
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.operator_table import CurveType, Operator, OperatorTable
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.testing.anvil import Anvil

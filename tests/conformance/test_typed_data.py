@@ -20,7 +20,7 @@ from hourglass.certificate.digests import (
 )
 from hourglass.certificate.ecdsa import recover_signer, sign_digest
 from hourglass.certificate.slots import ContractKind, ObservationSlot
-from hourglass.chain.signature_checks import EthAccount
+from hourglass.chain.transactions.signature_checks import EthAccount
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

@@ -9,7 +9,7 @@ import pytest
 from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.gas_limits import MAX_SIMULATION_GAS
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 

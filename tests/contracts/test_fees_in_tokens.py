@@ -9,7 +9,7 @@ from fee_vaults import PRICES, create, open_vault, set_schedule
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract
+from hourglass.chain.encoding.codec import Contract
 from hourglass.chain.fees.tokens import ERC20, Currency, balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.errors import ConfigError

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from hourglass.chain import builds
-from hourglass.chain.builds import Build, builds_of, identify_code
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts import builds
+from hourglass.chain.contracts.builds import Build, builds_of, identify_code
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS
 from hourglass.cli.app import app
 from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, known_flaws

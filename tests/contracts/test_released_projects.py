@@ -10,7 +10,7 @@ import pytest
 from released_code import RELEASES, ROOT, generate_projects, releases_since, unpack_release
 from typer.testing import CliRunner
 
-from hourglass.chain.builds import Build
+from hourglass.chain.contracts.builds import Build
 from hourglass.cli.app import app
 from hourglass.operations.project.outdated_contracts import NO_HALT, NO_TABLE_CHECK, find_outdated_contracts
 from hourglass.operations.project.solidity import LIBRARY, SOURCES, library_files

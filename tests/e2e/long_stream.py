@@ -23,7 +23,7 @@ from local_network_driver import WEIGHTS, LocalNetworkDriver, witnessing
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.client import Client

@@ -10,8 +10,8 @@ from local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
 
 from hourglass.chain.block_time import MEDIAN_BLOCKS
 from hourglass.chain.calls import ExecuteWorkflow
-from hourglass.chain.decoding import decode_execution
-from hourglass.chain.registration import register
+from hourglass.chain.contracts.registration import register
+from hourglass.chain.encoding.decoding import decode_execution
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.project.workflow_files import load_workflow

@@ -12,7 +12,7 @@ from waiting import eventually_blocking
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.cli.common.network import load_network, load_paying_account
 from hourglass.cli.common.sending import create_payer
 from hourglass.extensions.insurance.contract import (

@@ -17,7 +17,7 @@ from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.registration import register
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network

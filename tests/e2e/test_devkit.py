@@ -28,7 +28,7 @@ from transported_tables import GAS, SET, WHICH, Member, Transported
 from waiting import eventually
 
 from hourglass.certificate.ecdsa import address_of
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.nats_server import free_port

@@ -12,7 +12,7 @@ from webhook_receiver import TOKEN, Pager, open_pager
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.audit.tick_record import AFTER_START_S
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call

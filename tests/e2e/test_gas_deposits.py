@@ -15,7 +15,7 @@ from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasDeposits
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from e2e.test_stolen_creator_key import DELAY_S, Drill, start_drill
 
-from hourglass.chain.builds import builds_of, identify_code
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.builds import builds_of, identify_code
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

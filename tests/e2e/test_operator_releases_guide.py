@@ -16,8 +16,8 @@ from waiting import TIMEOUT_S
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
 from hourglass.chain.calls import ExecuteWorkflow
-from hourglass.chain.registration import register
-from hourglass.chain.releases import open_releases
+from hourglass.chain.contracts.registration import register
+from hourglass.chain.contracts.releases import open_releases
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.monitoring.status_client import fetch_status

@@ -19,8 +19,8 @@ from waiting import TIMEOUT_S, eventually
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.contracts.create2 import deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app

@@ -12,7 +12,7 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.ticks import TickScope, tick_to_certificate
 from hourglass.chain.calls import Trigger
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.local.demo import PRICES_CENTS
 from hourglass.cli.local.dev import EXAMPLES, FEED_SEED

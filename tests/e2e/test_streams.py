@@ -14,7 +14,7 @@ from effort import PATIENCE
 from local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client import Client, Streamed
 from hourglass.extensions.delivery.contracts.stream_feed import read_feed

@@ -12,9 +12,9 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.registration import register
-from hourglass.chain.starting_event import find_starting_event
+from hourglass.chain.contracts.registration import register
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules

@@ -22,7 +22,7 @@ from hourglass.certificate.digests import (
 )
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.aiohttp_session import HttpResponse, HttpSession
 from hourglass.chain.endpoints.http import Rpc
 from hourglass.chain.port import Block

@@ -10,8 +10,8 @@ from integration.test_shipped_settings import NAME, Feed, Service, service
 from shared_chain import evm
 from typer.testing import CliRunner
 
-from hourglass.chain.builds import Build
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.cli.doctor.contracts import check_contracts, check_network_contracts

@@ -15,9 +15,9 @@ from shared_chain import evm
 from aggregator.config import AggregatorConfig
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams import ProvenStreamValue
-from hourglass.chain.builds import Build
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import deploy_if_missing
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS_0_7, build_call
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.pricing import TransactionCause

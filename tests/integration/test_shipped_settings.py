@@ -27,8 +27,8 @@ from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.calls import CallContract, Receipt
-from hourglass.chain.codec import Contract, canonical_signature, canonical_type, load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import Contract, canonical_signature, canonical_type, load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.app import app

@@ -9,7 +9,7 @@ from math import ceil, floor
 
 from hourglass.certificate.certification import decode_certificate
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import revert_error

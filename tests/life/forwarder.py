@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.operations.review.action_costs import CONSUMER_GAS

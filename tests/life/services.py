@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import httpx
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT
 from hourglass.chain.fees.terms import MARGIN_GAS

@@ -8,7 +8,7 @@ from integration import test_shipped_settings as shipped
 from shared_chain import evm
 from transactions import transact
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
 from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT

@@ -273,7 +273,7 @@ MUTANTS = (
     Mutant(
         "reorgs are not reported",
         "the watcher drops replaced blocks but tells nobody",
-        "hourglass/chain/watcher.py",
+        "hourglass/chain/events/watcher.py",
         "        return (self._rewind_to(ancestor),)",
         "        self._rewind_to(ancestor)\n        return ()",
         test="tests/unit/chain/test_followed_blocks.py::test_blocks_that_were_delivered_and_then_replaced_are_taken_back",

@@ -10,8 +10,8 @@ from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, always
 from hourglass.certificate.digests import definition_hash
-from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call

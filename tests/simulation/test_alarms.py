@@ -22,7 +22,7 @@ from hourglass import Found
 from hourglass.bls.signatures import COEFFICIENT_BYTES, default_backend
 from hourglass.certificate.ticks import TickScope, decode_alarm_tick, has_quorum, verify_tick_signatures
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.reasons import Reason

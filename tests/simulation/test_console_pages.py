@@ -20,7 +20,7 @@ from simulation.test_templates_on_ethereum import (
 from aggregator.node import AggregatorNode
 from hourglass import Context, Workflow, moved_by
 from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow, RegisterWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call

@@ -21,7 +21,7 @@ from aggregator import node as aggregator_node
 from aggregator.table_outlook import POLL_INTERVAL_S
 from hourglass import Consumer, Context, Workflow, moved_by
 from hourglass.chain.calls import CallContract, RegisterWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.extensions.registry import aggregator_extensions

@@ -15,7 +15,7 @@ from hourglass import Context, Workflow
 from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CallContract, RegisterWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartRejection

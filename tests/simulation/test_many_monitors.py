@@ -11,7 +11,7 @@ from simulation.keeper_network import CONSUMER, POOL, Run, keeper, simulate
 
 from agent.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
-from hourglass.chain.view_batches import MAX_VIEWS
+from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.devtools.bench import monitor_requests
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
 from hourglass.extensions.delivery.jobs.disarmed_streams import CHECK_INTERVAL_S

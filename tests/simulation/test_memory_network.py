@@ -13,8 +13,8 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.work import phases
 from hourglass import Context, Reducer, Weighed, Workflow, stake_weighted_median
 from hourglass.certificate.certification import AnyTable
-from hourglass.chain import watcher
 from hourglass.chain.calls import Call, CheckPhaseTimeout
+from hourglass.chain.events import watcher
 from hourglass.chain.port import Block, PhaseView
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.errors import ChainError

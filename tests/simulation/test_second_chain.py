@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.devtools.simulator import destination_chain as second_chain
 from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan, choose_byzantine_aggregators
 from hourglass.devtools.simulator.simulate import simulate

@@ -12,8 +12,8 @@ from simulation.timed_network import CHAIN_SETTINGS, timed_network
 from waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow
+from hourglass.chain.executions.results import read_phase_result
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.results import read_phase_result
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError
 from hourglass.operations import running_executions, starting

@@ -25,7 +25,7 @@ from aggregator import node as aggregator_node
 from hourglass import Context, Workflow, delivered
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account, ExecuteWorkflow
-from hourglass.chain.registration import register
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
 from hourglass.devtools.bench.long_chain import LongLedger

@@ -28,7 +28,7 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.block_time import MEDIAN_BLOCKS
 from hourglass.chain.calls import Account, ExecuteWorkflow
-from hourglass.chain.registration import register
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak

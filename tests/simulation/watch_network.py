@@ -10,7 +10,7 @@ from simulation.keeper_network import QUORUM, Run, now, simulate
 
 from hourglass import Call, Context, Workflow
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.devtools.simulator.watch_target import CHECKER, FORWARDER, TARGET, Need, WorkQueue, queue_in
 from hourglass.extensions.services.facts import DeclaredService, OperatorPresence

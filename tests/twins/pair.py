@@ -12,11 +12,11 @@ from typing import Any
 
 import aiohttp
 
-from hourglass.chain import decoding
-from hourglass.chain.calldata import call_value_wei, encode_calldata
 from hourglass.chain.calls import Account, Call, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding import decoding
+from hourglass.chain.encoding.calldata import call_value_wei, encode_calldata
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import RevertedError

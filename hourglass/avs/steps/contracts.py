@@ -3,8 +3,8 @@
 from hourglass.avs.changes import Change, Findings, Note, Target
 from hourglass.avs.deployment import MACHINE, AvsDeployment, Creation
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import FACTORY
+from hourglass.chain.contracts.create2 import FACTORY
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 

@@ -7,7 +7,7 @@ from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.avs.probes import probe_calculator, probe_strategy
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import declare_functions, load_contract
+from hourglass.chain.encoding.codec import declare_functions, load_contract
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address

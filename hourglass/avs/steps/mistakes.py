@@ -4,7 +4,7 @@ from hourglass.avs.changes import Findings, Note
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment, Site
 from hourglass.avs.probes import read_share_decimals
 from hourglass.avs.steps.ownership import OWNER_ROLES
-from hourglass.chain.account_code import is_contract_account
+from hourglass.chain.contracts.account_code import is_contract_account
 from hourglass.common.amounts import format_units
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason

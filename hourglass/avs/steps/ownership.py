@@ -7,8 +7,8 @@ timelock, which then removes the former admins.
 from hourglass.avs.changes import Findings, Note, Target
 from hourglass.avs.deployment import PERMISSIONS, TIMELOCK, AvsDeployment, Site
 from hourglass.avs.steps.contracts import state_machine
-from hourglass.chain.codec import load_contract
-from hourglass.chain.roles import ROLES
+from hourglass.chain.contracts.roles import ROLES
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import AvsDeployment, Site
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.tokens import ETHER

@@ -7,7 +7,7 @@ block long after the block was mined.
 
 from dataclasses import dataclass
 
-from hourglass.chain import decoding
+from hourglass.chain.encoding import decoding
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import mask_url

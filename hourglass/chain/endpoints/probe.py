@@ -3,8 +3,8 @@
 import asyncio
 from dataclasses import dataclass
 
-from hourglass.chain import decoding
 from hourglass.chain.config import EndpointConfig
+from hourglass.chain.encoding import decoding
 from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.opening import open_endpoint

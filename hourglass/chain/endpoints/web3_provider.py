@@ -438,7 +438,7 @@ class Web3Account:
 
         Raises SignerError with reason SIGNER_REFUSED, SIGNER_UNREACHABLE or SIGNER_FALSE.
         """
-        from hourglass.chain.signature_checks import recover_sender, transaction_fields
+        from hourglass.chain.transactions.signature_checks import recover_sender, transaction_fields
 
         fields = transaction_fields(transaction)
         numbers = {name: hex(value) for name, value in fields.items() if isinstance(value, int)}

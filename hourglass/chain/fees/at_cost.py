@@ -6,7 +6,7 @@ from functools import partial
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, WorkflowId

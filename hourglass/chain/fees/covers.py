@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import Cover
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, MARGIN_GAS, Terms
 from hourglass.chain.fees.tokens import ETHER

@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import decode_log
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.decoding import decode_log
 from hourglass.chain.fees.gas_deposits import CONTRACT, EARLIER_GAS_DEPOSITS, GAS_DEPOSITS
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.port import Block, Chain
 from hourglass.workflow.identifiers import Address

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import declare_functions
+from hourglass.chain.encoding.codec import declare_functions
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason

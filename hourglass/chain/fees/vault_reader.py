@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.port import Chain

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.operator_sets import TABLE_UPDATE_INTERVAL_S, latest_table_info, max_table_age
 from hourglass.chain.tables.roots import read_table_updater, read_validity_from_updater
 from hourglass.common.bounded_cache import BoundedCache

@@ -8,7 +8,7 @@ from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certificates import is_same_key
 from hourglass.certificate.operator_table import Operator, OperatorTable
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, PointError
 from hourglass.reasons import Reason

@@ -9,6 +9,7 @@ from hourglass.chain.endpoints.advice import ErrorAdviceRpc, archive_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.loop_time import loop_time
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.tables.eigenlayer import (
     CORE_CONTRACTS,
     EigenLayerTables,
@@ -16,7 +17,6 @@ from hourglass.chain.tables.eigenlayer import (
     open_table_reader,
 )
 from hourglass.chain.tables.roots import read_root_validity
-from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, ReferenceTimestamp

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.tables.bn254 import CallVerifier, Verifier
 from hourglass.errors import ChainError

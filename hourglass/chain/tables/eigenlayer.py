@@ -24,8 +24,8 @@ from typing import Any
 from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
-from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import EigenLayerConfig
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.tables.bn254 import CallVerifier, Verifier, check_table
 from hourglass.chain.tables.copies import LoadCopy, TableCopies, decode_copy

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import ChainLog
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.tables.roots import root_is_disabled

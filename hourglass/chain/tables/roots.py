@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.errors import RevertedError
 from hourglass.workflow.identifiers import Address, ReferenceTimestamp
 

@@ -8,10 +8,10 @@ from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.decoding import DECODING_ERRORS, Json, log_position
 from hourglass.chain.deployed_contract import FollowedContract
+from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.encoding.decoding import DECODING_ERRORS, Json, log_position
 from hourglass.chain.endpoints.shared_reads import CoalescedReads, gather_or_cancel
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.port import CacheNonSigners, LoggedTaskEvent

@@ -4,11 +4,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from hourglass.chain.calls import Batch, Call, CallContract, FeeQuote, SigningAccount
-from hourglass.chain.contract_errors import FINAL_REASONS
 from hourglass.chain.endpoints.provider_errors import parse_min_tip_wei
 from hourglass.chain.gas_limits import CREDIT_GAS
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
+from hourglass.chain.reverts.contract_errors import FINAL_REASONS
 from hourglass.chain.transactions.nonces import (
     NonceAbandoned,
     NonceAction,

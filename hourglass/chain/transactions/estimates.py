@@ -11,8 +11,13 @@ from typing import TYPE_CHECKING
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS, ran_out_of_gas
 from hourglass.chain.loop_time import loop_time
+from hourglass.chain.reading.view_calls import (
+    UNNAMED_ERROR,
+    ContractCalls,
+    parse_hex_bytes,
+    parse_hex_quantity,
+)
 from hourglass.chain.transactions.gas_cache import GasEstimateCache
-from hourglass.chain.view_calls import UNNAMED_ERROR, ContractCalls, parse_hex_bytes, parse_hex_quantity
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -67,8 +72,8 @@ class GasEstimates:
 
         If the endpoint has no pending state, the latest block is used.
         """
-        from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
         from hourglass.chain.calls import CallContract, SubmitPhaseResult, Trigger
+        from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
         from hourglass.chain.transactions.batches import standalone_gas
 
         outcomes = (
@@ -189,7 +194,7 @@ class GasEstimates:
     async def _simulate_batch(
         self, data: Sequence[bytes], limits: Sequence[int], sender: Address, at: str
     ) -> list[int | None] | None:
-        from hourglass.chain.calldata import batch_calldata
+        from hourglass.chain.encoding.calldata import batch_calldata
 
         transaction = {
             "from": str(sender),

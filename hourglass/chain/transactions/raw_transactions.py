@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from hourglass.chain import decoding
+from hourglass.chain.encoding import decoding
 from hourglass.chain.endpoints.provider_errors import is_already_known
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
-from hourglass.chain.view_calls import ContractCalls, parse_hex_bytes, parse_hex_quantity
+from hourglass.chain.reading.view_calls import ContractCalls, parse_hex_bytes, parse_hex_quantity
 from hourglass.common.keccak import keccak
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError, SignerError
@@ -86,7 +86,7 @@ class TransactionSubmitter:
 
     async def send(self, call: "Call", plan: "TransactionPlan", account: "SigningAccount") -> TxHash:
         """Sign and broadcast one transaction. If the endpoint does not respond, the transaction is treated as sent."""
-        from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
+        from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
         from hourglass.chain.transactions.plan import Transaction
 
         data = encode_calldata(self.calls.machine, call)
@@ -123,8 +123,8 @@ class TransactionSubmitter:
         return await self._receipt_reads.read(tx_hash, partial(self._read_receipt, tx_hash))
 
     async def _read_receipt(self, tx_hash: TxHash) -> "Receipt | None":
+        from hourglass.chain.encoding.receipts import decode_receipt
         from hourglass.chain.fees.credits import credited_wei, reimbursed_wei
-        from hourglass.chain.receipts import decode_receipt
 
         found = await self.calls.request("eth_getTransactionReceipt", "0x" + tx_hash.hex())
         if found is None:

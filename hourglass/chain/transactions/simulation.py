@@ -4,14 +4,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
-from hourglass.chain.contract_errors import reason_for_contract_error
-from hourglass.chain.decoding import DECODING_ERRORS, format_contract_error
-from hourglass.chain.error_notices import with_notice
+from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
+from hourglass.chain.encoding.decoding import DECODING_ERRORS, format_contract_error
 from hourglass.chain.gas_limits import ran_out_of_gas
-from hourglass.chain.simulated_block import simulate_block
+from hourglass.chain.reading.simulated_block import simulate_block
+from hourglass.chain.reverts.contract_errors import reason_for_contract_error
+from hourglass.chain.reverts.error_notices import with_notice
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

@@ -55,7 +55,7 @@ class Web3SignerAccount:
     async def check_signer(self) -> None:
         """Check that the server has this account and can sign a test digest. Raises SignerError."""
         # Import now, so that the slow import does not delay the first transaction.
-        import hourglass.chain.signature_checks  # noqa: F401
+        import hourglass.chain.transactions.signature_checks  # noqa: F401
 
         accounts = await self._call_rpc("eth_accounts", [])
         if not isinstance(accounts, list) or str(self.address).lower() not in {
@@ -67,7 +67,7 @@ class Web3SignerAccount:
     async def sign_transaction(self, transaction: Transaction) -> bytes:
         """Sign a transaction remotely, verify its fields and signer, and return it raw. Raises SignerError."""
         # Imported lazily, because the import takes half a second.
-        from hourglass.chain.signature_checks import recover_sender
+        from hourglass.chain.transactions.signature_checks import recover_sender
 
         body = await self._call_rpc(
             "eth_signTransaction", [_transaction_parameters(self.address, transaction)]

@@ -4,12 +4,12 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.account_code import DELEGATION_PREFIX
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.roles import ROLES, has_role, logs_since_start, role_holders, role_name
-from hourglass.chain.safe import SAFE
-from hourglass.chain.timelock import Timelock
+from hourglass.chain.contracts.account_code import DELEGATION_PREFIX
+from hourglass.chain.contracts.roles import ROLES, has_role, logs_since_start, role_holders, role_name
+from hourglass.chain.contracts.safe import SAFE
+from hourglass.chain.contracts.timelock import Timelock
 from hourglass.cli.admin.operations import cancel, execute, operations
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent

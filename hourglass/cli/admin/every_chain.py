@@ -8,10 +8,10 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, print_error, print_rows

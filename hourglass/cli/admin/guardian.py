@@ -9,9 +9,9 @@ from hourglass.avs.history import History
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.proposals import find_proposals
 from hourglass.chain.block_time import first_block_since
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.timelock import Timelock
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.admin.every_chain import ChainsOption, Row, Site, finish, on_every_chain, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.context import AccountContext, Context

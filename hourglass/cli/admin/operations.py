@@ -8,8 +8,8 @@ import typer
 from hourglass.avs.history import History
 from hourglass.avs.log_cache import LogCache
 from hourglass.chain.block_time import first_block_since
-from hourglass.chain.call_descriptions import describe_call
-from hourglass.chain.timelock import DONE, Operation, Timelock
+from hourglass.chain.contracts.call_descriptions import describe_call
+from hourglass.chain.contracts.timelock import DONE, Operation, Timelock
 from hourglass.cli.admin.every_chain import Site, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.confirmation import YesOption, require_consent

@@ -11,9 +11,9 @@ from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.next_calls import Turn, next_turn
 from hourglass.avs.record import record_path
 from hourglass.avs.steps import Plan, make_plan
-from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import SigningAccount
-from hourglass.chain.safe import SafeCall
+from hourglass.chain.contracts.call_descriptions import describe_call
+from hourglass.chain.contracts.safe import SafeCall
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits

@@ -8,7 +8,7 @@ from hourglass.avs.deployment import MANAGER, AvsDeployment
 from hourglass.avs.preflight import check_applicable
 from hourglass.avs.steps import make_plan
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_reserves import HALT_BALANCE_WEI
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.avs.feed_checks import check_feed_tables

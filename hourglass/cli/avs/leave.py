@@ -54,7 +54,7 @@ async def leave(
     from hourglass.avs.leaving import Leaving
     from hourglass.avs.networks import stake_settings
     from hourglass.chain.client import EvmChain
-    from hourglass.chain.operator_keys import open_operator_keys
+    from hourglass.chain.contracts.operator_keys import open_operator_keys
     from hourglass.cli.avs.operator_calls import send_with_consent
     from hourglass.cli.common.network import load_paying_account
     from hourglass.cli.common.node_network import network_of_agent

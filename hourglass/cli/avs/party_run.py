@@ -12,7 +12,7 @@ from hourglass.avs.roles import Role
 from hourglass.avs.slasher import SlashingScope
 from hourglass.bus.node_keys import public_key
 from hourglass.chain.client import EvmChain
-from hourglass.chain.roles import ROLES
+from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.transactions.account import open_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.avs.join_probes import try_bus, warn_about_endpoints

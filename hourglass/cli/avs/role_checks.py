@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from hourglass.avs.control import Control, Strength, find_control
 from hourglass.avs.deployment import PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
 from hourglass.avs.exposure import read_exposures
-from hourglass.chain.codec import load_contract
-from hourglass.chain.roles import role_name
+from hourglass.chain.contracts.roles import role_name
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding.abi import decode

@@ -15,7 +15,7 @@ from hourglass.avs.values import format_shares
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
 from hourglass.cli.avs.slashing_checks import (

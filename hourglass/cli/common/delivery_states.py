@@ -7,7 +7,7 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.report_finality import last_final_block
+from hourglass.chain.executions.report_finality import last_final_block
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.guards import read_guard

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.history_probes import require_logs_of
+from hourglass.chain.reading.history_probes import require_logs_of
 from hourglass.cli.common.arguments import parse_address_argument
 
 CheckOption = Annotated[

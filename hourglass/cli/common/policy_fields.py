@@ -3,7 +3,7 @@
 from typing import Any
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.timestamps import format_timestamp
 from hourglass.extensions.delivery.contracts.guards import GuardState, read_guard
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy

@@ -8,9 +8,9 @@ import logging
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 
-from hourglass.chain.call_descriptions import summarize_call
 from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.call_descriptions import summarize_call
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.cli.common.findings import print_warnings
 from hourglass.cli.common.log_setup import set_up_lazy_logs

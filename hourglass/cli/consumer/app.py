@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.cli.common.arguments import parse_address_argument, parse_keys
 from hourglass.cli.common.context import Context

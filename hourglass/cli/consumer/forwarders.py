@@ -4,7 +4,7 @@ from typing import Any
 
 from hourglass.chain.block_time import require_block
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind

@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import MAX_PHASE_FEE_WEI, AtCostVault
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault

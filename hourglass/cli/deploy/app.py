@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.releases import open_releases
+from hourglass.chain.contracts.releases import open_releases
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.arguments import (
     DeployOnChain,
     FeedDescription,

@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.arguments import (
     CreatorOption,
     DeployOnChain,

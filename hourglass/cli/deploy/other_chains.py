@@ -4,9 +4,9 @@ from typing import Annotated
 
 import typer
 
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.advice import with_error_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
 from hourglass.chain.endpoints.urls import is_endpoint, mask_url

@@ -7,7 +7,12 @@ import typer
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.upgrades import Implementation, UpgradePlan, current_implementation, plan_upgrade
+from hourglass.chain.contracts.upgrades import (
+    Implementation,
+    UpgradePlan,
+    current_implementation,
+    plan_upgrade,
+)
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext

@@ -4,7 +4,7 @@ A chain with EigenLayer already has the contract. A devnet that is not forked fr
 """
 
 from hourglass.certificate.operator_table import CurveType
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings
 from hourglass.cli.devkit.wallet import Wallet

@@ -3,8 +3,8 @@
 import asyncio
 from typing import Any
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import decode_log
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings

@@ -10,8 +10,8 @@ from pydantic import SecretStr
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, CallContract, Receipt
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.lag import is_development_node
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import RpcConnection

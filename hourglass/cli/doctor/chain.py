@@ -12,8 +12,8 @@ from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.probe import ProbeResult, probe_endpoint
 from hourglass.chain.endpoints.urls import mask_url
-from hourglass.chain.history_probes import keeps_logs_since_deployment
 from hourglass.chain.port import Block
+from hourglass.chain.reading.history_probes import keeps_logs_since_deployment
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.doctor.clock import read_bus_time
 from hourglass.cli.doctor.resources import NodeResources, ResourceUnavailableError

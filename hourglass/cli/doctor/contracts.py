@@ -5,18 +5,18 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from hourglass.chain import decoding
-from hourglass.chain.builds import GUARDED_FEEDS, builds_of, identify_deployment
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.builds import GUARDED_FEEDS, builds_of, identify_deployment
+from hourglass.chain.contracts.upgrades import VERSIONS
 from hourglass.chain.destination_config import WatchedChainConfig, destinations_of
+from hourglass.chain.encoding import decoding
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, GasDeposits
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import max_table_age
-from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.doctor.released_contracts import (
     NO_TABLE_AGE,

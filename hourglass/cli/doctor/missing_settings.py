@@ -11,12 +11,12 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
 
-from hourglass.chain.builds import builds_of
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import FACTORY, compute_create2_address
+from hourglass.chain.contracts.builds import builds_of
+from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.transactions.encoding import compute_create_address
-from hourglass.chain.view_calls import ContractCalls
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, warns
 from hourglass.errors import ChainError

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from hourglass.chain.builds import Build
+from hourglass.chain.contracts.builds import Build
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 from hourglass.certificate.table_rule import Remedy, TableFacts, TableLimits, judge_table
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, warns
 from hourglass.common.timestamps import format_timestamp

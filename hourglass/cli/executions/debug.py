@@ -9,7 +9,7 @@ import typer
 
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
-from hourglass.chain.execution_events import find_block_at_time
+from hourglass.chain.events.execution_events import find_block_at_time
 from hourglass.chain.port import Chain
 from hourglass.cli.common.arguments import (
     CreatorOption,

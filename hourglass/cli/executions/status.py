@@ -274,7 +274,7 @@ async def _list_executions(
     network: "NetworkConfig", output: Format, filters: Filters, log: "EventLog"
 ) -> StatusSnapshot:
     """Read the executions that match the filters."""
-    from hourglass.chain.execution_events import find_block_at_time
+    from hourglass.chain.events.execution_events import find_block_at_time
     from hourglass.records.executions import ExecutionFilter, list_executions, next_page
     from hourglass.records.read_position import ReadPosition, with_cursor
     from hourglass.workflow.execution.state import ExecutionStatus

@@ -8,9 +8,9 @@ from pathlib import Path
 import typer
 
 from hourglass.chain.block_time import SETTLED_SPAN, measure_block_time_s
-from hourglass.chain.execution_events import find_block_at_time
+from hourglass.chain.events.execution_events import find_block_at_time
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.chain.port import Chain
-from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.cli.common.arguments import parse_since
 from hourglass.cli.common.context import Context, find_workflow
 from hourglass.cli.common.open_records import open_records

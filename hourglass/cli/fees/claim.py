@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.chain.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.arguments import parse_execution_id

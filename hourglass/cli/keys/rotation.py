@@ -10,7 +10,12 @@ from hourglass.certificate.key_registration import bn254_registration
 from hourglass.chain.block_time import measure_block_time_s
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.operator_keys import KeyChangeStep, OperatorKeys, OperatorKeyState, open_operator_keys
+from hourglass.chain.contracts.operator_keys import (
+    KeyChangeStep,
+    OperatorKeys,
+    OperatorKeyState,
+    open_operator_keys,
+)
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_operator_set
 from hourglass.cli.common.confirmation import require_consent

@@ -9,8 +9,8 @@ from typing import Any
 from rich.markup import escape
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.past_events import AllEvents
-from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
+from hourglass.chain.events.past_events import AllEvents
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.cli.common.delivery_states import fetch_delivery_reports
 from hourglass.cli.common.output import format_result
 from hourglass.cli.local.action_messages import ActionMessages, describe_briefly

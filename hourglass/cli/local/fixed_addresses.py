@@ -9,7 +9,7 @@ import subprocess
 import warnings
 from pathlib import Path
 
-from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.cli.local.contracts import read_local_references, resolve_locally
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code

@@ -14,7 +14,7 @@ from agent.releases.folder import DISK_FULL, CreatorFolder
 from agent.releases.policy import WAITING, Decision
 from agent.releases.port import ReleaseReport
 from hourglass.chain.client import EvmChain
-from hourglass.chain.releases import Announcement
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped

@@ -16,9 +16,9 @@ from aggregator.table_routes import TableRoutes
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
-from hourglass.chain.equivocation_judge import Judge
+from hourglass.chain.contracts.equivocation_judge import Judge
+from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.fees.covers import VaultCovers
-from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.transactions.account import load_account, open_account

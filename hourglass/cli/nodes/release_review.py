@@ -17,7 +17,7 @@ from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
 from hourglass.bus.store import BundleStore
 from hourglass.chain.client import EvmChain
-from hourglass.chain.releases import Announcement, open_releases
+from hourglass.chain.contracts.releases import Announcement, open_releases
 from hourglass.errors import BusError
 from hourglass.releases.bundle import Bundle, open_bundle
 from hourglass.releases.manifest import Manifest

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from agent.releases.port import ReleaseReport
-from hourglass.chain.releases import Announcement
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import ConfigError
 from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
 from hourglass.runtime.http_fetch import Request, fetch

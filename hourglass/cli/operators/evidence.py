@@ -11,7 +11,7 @@ from agent.signer.opening import open_signer
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.evidence import Equivocation, Statement, is_covered_by_commitment
 from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
-from hourglass.chain.equivocation_judge import Judge
+from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument, parse_operator_set, read_file
 from hourglass.cli.common.confirmation import YesOption, require_consent

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.execution_events import find_block_at_time
+from hourglass.chain.events.execution_events import find_block_at_time
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.common.arguments import (
     CreatorOption,

@@ -12,9 +12,9 @@ from hourglass.avs.signed_values import CertificateSearch, Claim, Findings, Sign
 from hourglass.avs.slasher import Slash
 from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block
-from hourglass.chain.tick_blocks import TickBlock
+from hourglass.chain.reading.tick_blocks import TickBlock
 from hourglass.cli.common.arguments import parse_address_argument, parse_payload, read_file
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext

@@ -12,11 +12,11 @@ from hourglass.avs.payouts import Payout, read_payouts
 from hourglass.avs.slash_record import SlashRecord, first_recent_block, read_slash_record
 from hourglass.avs.slasher import Slash, SlashingScope
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
+from hourglass.chain.contracts.slashing import Stage
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
-from hourglass.chain.history_probes import require_logs_of
-from hourglass.chain.slashing import Stage
+from hourglass.chain.reading.history_probes import require_logs_of
 from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS
 from hourglass.cli.common.context import AccountContext

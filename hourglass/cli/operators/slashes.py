@@ -8,7 +8,7 @@ from hourglass.avs.log_cache import LogCache
 from hourglass.avs.payouts import Payout
 from hourglass.avs.slash_record import SlashRecord
 from hourglass.chain.calls import CallContract
-from hourglass.chain.slashing import ExecutedSlash, Stage, read_leave_deadline
+from hourglass.chain.contracts.slashing import ExecutedSlash, Stage, read_leave_deadline
 from hourglass.cli.common.arguments import parse_operator_set
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext

@@ -6,7 +6,7 @@ from typing import Any
 
 import typer
 
-from hourglass.chain.releases import Announcement
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, print_rows, print_wrapped

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.cli.common.arguments import (
     CreatorOption,

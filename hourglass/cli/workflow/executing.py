@@ -5,8 +5,8 @@ from contextlib import suppress
 from functools import partial
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.executions.results import is_stale, read_phase_result
 from hourglass.chain.port import ExecutionView, PhaseView
-from hourglass.chain.results import is_stale, read_phase_result
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, format_result, show_record

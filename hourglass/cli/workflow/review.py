@@ -11,9 +11,9 @@ from rich.table import Table
 from rich.text import Text
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.registration import require_hash_storage
 from hourglass.chain.fees.tokens import Currency
 from hourglass.chain.local_networks import is_local_network
-from hourglass.chain.registration import require_hash_storage
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.findings import MARKS
 from hourglass.cli.common.network import load_paying_account

@@ -12,10 +12,10 @@ from typing import Any
 from hourglass.certificate.digests import approval_digest, approval_typed_data
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.slots import Slot
-from hourglass.chain.approvals import explain_prefixed_approval, verified_approvals
 from hourglass.chain.calls import Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
+from hourglass.chain.executions.approvals import explain_prefixed_approval, verified_approvals
 from hourglass.chain.port import PhaseView
 from hourglass.cli.common.aggregator_reports import fetch_network_approvals
 from hourglass.cli.common.context import Context

@@ -11,7 +11,7 @@ from statistics import median_low
 from tempfile import TemporaryDirectory
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer

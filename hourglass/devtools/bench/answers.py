@@ -24,9 +24,9 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import inputs_hash, phase_message_hash
 from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Account, Call, Receipt
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.calldata import encode_calldata
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.signals import GC_THRESHOLDS
 from hourglass.devtools.bench.certify import OperatorSetFixture, generate_operators
 from hourglass.workflow.definition import PhaseDefinition

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.devtools.bench.gas_meter import GasMeter
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries

@@ -4,7 +4,7 @@ import asyncio
 import statistics
 from typing import Any
 
-from hourglass.chain.past_events import AllEvents
+from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.port import Block
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.workflow.executing import start_execution

@@ -4,8 +4,8 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract, read_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import Contract, load_contract, read_contract
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import read_storage_prices

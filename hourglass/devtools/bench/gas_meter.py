@@ -13,8 +13,8 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import Call, ExecuteWorkflow, Receipt, StoreHashesOnly, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.registration import register
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.chain_under_test import build_phase_definition

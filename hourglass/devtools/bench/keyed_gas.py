@@ -10,7 +10,7 @@ from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.keccak import keccak

@@ -24,7 +24,7 @@ from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import task_slot
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tasks.as_phase import as_phase_started, build_task_phase_definition
 from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.devtools.bench.certify import OperatorSetFixture, generate_operators

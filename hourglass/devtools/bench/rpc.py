@@ -26,14 +26,14 @@ from agent.signer.opening import open_signer
 from aggregator import node as aggregator_node
 from aggregator.config import AggregatorConfig
 from hourglass.bls.signatures import default_backend
-from hourglass.chain import followed_blocks, poll_schedule
 from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.events import followed_blocks, poll_schedule
+from hourglass.chain.events.watcher import watch
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
-from hourglass.chain.watcher import watch
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.extensions.delivery.contracts.client import open_deliveries

@@ -9,7 +9,7 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any
 
-from hourglass.chain.watcher import HeadAdvanced, watch
+from hourglass.chain.events.watcher import HeadAdvanced, watch
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on_chain
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, open_memory_chain

@@ -12,7 +12,7 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.client.execution import wait_until_ended

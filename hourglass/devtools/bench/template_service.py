@@ -26,9 +26,9 @@ from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.ticks import CertifiedTick, encode_bitmap, encode_final_result
 from hourglass.chain.calls import Account, Call, Receipt, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.contracts.create2 import deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees import gas_deposits
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.pools import Pools, PoolTable

@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey, default_backend, sign, verify
-from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.calldata import encode_calldata
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.http import Rpc, open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.loop_time import loop_time

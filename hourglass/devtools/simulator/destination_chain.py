@@ -8,7 +8,7 @@ from hourglass.certificate.digests import expiring_report_id, message_hash, repo
 from hourglass.certificate.slots import report_slot
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import Call, Receipt
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import NO_TRANSACTION
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.chain.tables.acceptance import TableId

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.consumers import CRE_RECEIVER
 from hourglass.devtools.simulator.schedules import EMITTER, ETHER, GWEI, MOVED_TOPIC, SimulatedSchedules

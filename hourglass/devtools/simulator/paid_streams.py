@@ -21,7 +21,7 @@ from hourglass.chain.calls import (
     ExecuteWorkflow,
     RegisterWorkflow,
 )
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.tables.acceptance import TableCheck, TableId

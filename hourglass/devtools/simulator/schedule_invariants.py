@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.devtools.simulator.oracle.causes import TriggerEvent, is_authorized, trigger_events_in_block
 from hourglass.devtools.simulator.oracle.vault_books import read_entries
 from hourglass.extensions.schedules.contracts.restarts import MAX_PAID_STARTS

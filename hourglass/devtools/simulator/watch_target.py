@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from hourglass.chain.codec import SELECTOR_BYTES
+from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason

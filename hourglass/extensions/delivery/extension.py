@@ -16,7 +16,7 @@ from aggregator.sending_order import SendingOrder
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
-from hourglass.chain.past_events import EventContract
+from hourglass.chain.events.past_events import EventContract
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender

@@ -4,7 +4,7 @@ from typing import Protocol
 
 from aggregator.sponsorship import SponsorshipResolver, read_bool_with_timeout
 from hourglass.chain.calls import Call
-from hourglass.chain.codec import SELECTOR_BYTES
+from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate

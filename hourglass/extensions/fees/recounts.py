@@ -13,8 +13,8 @@ import structlog
 from aggregator.attempt.session import PhaseSession
 from aggregator.session_driver import SendCall
 from aggregator.ticking_streams import TickingStreams
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.recounts import Charge, StreamId
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import RevertedError
 from hourglass.extensions.fees.calls import Recount
 from hourglass.extensions.fees.records import stream_id_of

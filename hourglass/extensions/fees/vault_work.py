@@ -6,10 +6,10 @@ from typing import TypeVar
 
 from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.work.base import Work
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.pools import DAY_S, HOUR_S
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import reimbursable_price
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.fees.finality import last_final_block
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex

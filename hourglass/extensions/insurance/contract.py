@@ -4,12 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.builds import Build, find_earlier_deployments
 from hourglass.chain.calls import CallContract, Receipt
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.builds import Build, find_earlier_deployments
+from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.keccak import keccak

@@ -7,7 +7,7 @@ from prometheus_client.metrics_core import Metric as Family
 from aggregator.console.pages import ConsolePage
 from aggregator.extension import Extension, Job, NodeCore
 from hourglass.chain.calls import Call
-from hourglass.chain.past_events import EventContract
+from hourglass.chain.events.past_events import EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.schedules.console_pages import SchedulePages
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Schedules, StartOccurrence

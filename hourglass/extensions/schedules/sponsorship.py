@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from aggregator.sponsorship import read_bool_with_timeout
-from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import Call
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, StartOccurrence
 from hourglass.workflow.identifiers import Address

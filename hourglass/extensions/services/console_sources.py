@@ -8,8 +8,8 @@ from typing import Any
 
 from aggregator.config import AggregatorConfig
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.endpoints.rpc import RpcConnection, isolated
-from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.guards import find_guard

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Sequence
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount

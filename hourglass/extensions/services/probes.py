@@ -7,8 +7,8 @@ the contract's code instead, and count the errors that no result could avoid.
 from collections.abc import Awaitable
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.catalogue import decode_bundled_error
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.catalogue import decode_bundled_error
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
-from hourglass.chain.starting_event import find_starting_event
+from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.services.facts import EVENT_NOTICE_S, PhaseEnd, Run

@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.chain.authorization import Accounts
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.authorization import Accounts
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.errors import RevertedError

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from hourglass.chain.authorization import Authorization
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.extensions.schedules.contracts.overviews import apply_funding, share_balances
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,

@@ -1,6 +1,6 @@
 """Checks that the network file leads to every place where a service can have money."""
 
-from hourglass.chain.builds import builds_of
+from hourglass.chain.contracts.builds import builds_of
 from hourglass.errors import ChainError, HourglassError
 from hourglass.extensions.delivery.contracts.reports import EvmReports, open_reports
 from hourglass.operations.closing.scope import Scope

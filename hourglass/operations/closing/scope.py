@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from hourglass.chain.execution_events import find_block_at_time
+from hourglass.chain.events.execution_events import find_block_at_time
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.extensions.delivery.contracts.client import open_deliveries

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from hourglass.chain.releases import open_releases
+from hourglass.chain.contracts.releases import open_releases
 from hourglass.errors import ChainError, ConfigError, HourglassError, RevertedError
 from hourglass.operations.closing.fees import FeePlanner
 from hourglass.operations.closing.gas import Consumers, plan_gas

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.local_networks import is_local_network
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.errors import ConfigError

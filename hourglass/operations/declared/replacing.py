@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.schedule_marks import ScheduleMark
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI, is_held
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules

@@ -9,7 +9,7 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from hourglass.chain.schedule_marks import ScheduleMark
+from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, is_phase_result_log

@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 from typing import Self
 
-from hourglass.chain.account_code import is_contract_account
-from hourglass.chain.builds import GUARDED_FEEDS
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.account_code import is_contract_account
+from hourglass.chain.contracts.builds import GUARDED_FEEDS
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault

@@ -1,7 +1,7 @@
 """Chooses the decimals of a new feed, and finds out whether a deployed feed checks them."""
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.policies.meanings import TO_RESCALE, objection_to_meanings

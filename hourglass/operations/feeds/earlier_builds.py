@@ -2,9 +2,9 @@
 
 from collections.abc import Collection
 
-from hourglass.chain.builds import FIRST_HALTING_RELEASE, in_every_build
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.builds import FIRST_HALTING_RELEASE, in_every_build
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.operations.consumer_lookup import consumers_newest_first
 from hourglass.operations.feeds.site import Site
 from hourglass.settings.usage_errors import invalid_config_error

@@ -10,7 +10,7 @@ from itertools import combinations
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy

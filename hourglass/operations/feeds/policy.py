@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hourglass.certificate.digests import workflow_id
-from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import SALT, compute_create2_address
+from hourglass.chain.contracts.account_code import is_contract_account
+from hourglass.chain.contracts.create2 import SALT, compute_create2_address
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.trust_policy import (

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import SALT
+from hourglass.chain.contracts.create2 import SALT
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.local_networks import is_local_network
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries

@@ -4,9 +4,9 @@ from dataclasses import dataclass, replace
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.table_rule import TableLimits
-from hourglass.chain.builds import FIRST_HALTING_RELEASE, in_every_build
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.builds import FIRST_HALTING_RELEASE, in_every_build
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S, default_min_stake
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.keccak import keccak

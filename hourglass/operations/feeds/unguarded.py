@@ -1,6 +1,6 @@
 """Warns before a consumer without a trust policy is deployed outside a local network."""
 
-from hourglass.chain.codec import Contract
+from hourglass.chain.encoding.codec import Contract
 from hourglass.operations.progress import Progress
 
 CONSUMER_FUNCTIONS = ("onResult", "onReport", "tableOverlap")

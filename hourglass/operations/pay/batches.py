@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from hourglass.chain.calls import CallContract, Receipt
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.operations.payer import Payer
 
 CONTRACT = "FeeClaims"

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.chain.fees.terms import AGGREGATORS_BPS, Terms

@@ -4,8 +4,8 @@ from collections.abc import Collection
 from itertools import product
 from typing import Any
 
-from hourglass.chain import decoding
 from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.encoding import decoding
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber
 

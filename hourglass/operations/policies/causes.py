@@ -7,9 +7,9 @@ workflow's creator sets the consumers' values without a proposal, a delay or a v
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.account_code import is_contract_account
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at, policy_of
 from hourglass.operations.progress import Progress
 from hourglass.settings.usage_errors import invalid_config_error

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
-from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.project.artifact_formats import Artifact, read_artifacts
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error

@@ -9,10 +9,10 @@ from typing import Any
 
 from yaml import SafeLoader
 
-from hourglass.chain.builds import FIRST_HALTING_RELEASE, GUARDED_FEEDS, in_every_build
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import FACTORY, compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.builds import FIRST_HALTING_RELEASE, GUARDED_FEEDS, in_every_build
+from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address, deploy_if_missing
 from hourglass.chain.local_networks import is_network_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError

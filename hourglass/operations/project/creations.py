@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import MAX_SIMULATION_GAS
 from hourglass.common.keccak import keccak

@@ -1,7 +1,7 @@
 """Builds the trust policies of a project, and the references that its consumers need."""
 
-from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.account_code import is_contract_account
 from hourglass.chain.local_networks import is_local
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import (

@@ -4,12 +4,12 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from hourglass.chain import decoding
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.releases import Announcement, EvmReleases, open_releases
+from hourglass.chain.encoding import decoding
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
-from hourglass.chain.execution_events import find_block_at_time
-from hourglass.chain.releases import Announcement, EvmReleases, open_releases
+from hourglass.chain.events.execution_events import find_block_at_time
 from hourglass.errors import ConfigError
 from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason

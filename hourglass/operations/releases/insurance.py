@@ -7,7 +7,7 @@ not know about withdrawals, and would still insure those executions.
 from collections.abc import Sequence
 from contextlib import suppress
 
-from hourglass.chain.releases import open_releases
+from hourglass.chain.contracts.releases import open_releases
 from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import CoverOffer, EvmCover
 from hourglass.operations.payer import Payer

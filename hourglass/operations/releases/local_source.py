@@ -5,7 +5,7 @@ from collections.abc import Callable
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.releases import open_releases
+from hourglass.chain.contracts.releases import open_releases
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.building import build_project, rebuild_project

@@ -13,8 +13,7 @@ from urllib.parse import urlsplit
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
-from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.releases import (
+from hourglass.chain.contracts.releases import (
     MAX_ANNOUNCEMENTS,
     MAX_MIRROR_BYTES,
     MAX_MIRRORS,
@@ -22,6 +21,7 @@ from hourglass.chain.releases import (
     Announcement,
     EvmReleases,
 )
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import BusError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from hourglass.chain.calls import ExecuteWorkflow, Receipt
-from hourglass.chain.create2 import FACTORY
+from hourglass.chain.contracts.create2 import FACTORY
+from hourglass.chain.contracts.phase_guard import build_phase_guard
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.phase_guard import build_phase_guard
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, ScheduleView

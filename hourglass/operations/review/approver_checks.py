@@ -1,8 +1,8 @@
 """Checks whether contract accounts (ERC-1271) that a workflow lists as approvers can approve on this network."""
 
-from hourglass.chain.account_code import DELEGATION_PREFIX
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.account_code import DELEGATION_PREFIX
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.records.approvals import multisig_conditions

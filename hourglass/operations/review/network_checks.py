@@ -7,11 +7,11 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, FeeQuote, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.registration import NO_WORKFLOW
 from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.tokens import ETHER, Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.registration import NO_WORKFLOW
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.simulation import simulate

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from hourglass.chain.phase_guard import PHASE_GUARD
-from hourglass.chain.safe import SafeCall
+from hourglass.chain.contracts.phase_guard import PHASE_GUARD
+from hourglass.chain.contracts.safe import SafeCall
 
 _CAVEATS = {
     ("registerWorkflow", "registerWorkflowWithOptions"): (

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from hourglass.chain.safe import SafeCall, builder_file
+from hourglass.chain.contracts.safe import SafeCall, builder_file
 from hourglass.common.keccak import keccak
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import HourglassError

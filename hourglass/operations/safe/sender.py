@@ -3,16 +3,16 @@
 from dataclasses import dataclass
 from typing import NoReturn
 
-from hourglass.chain.call_descriptions import describe_call
-from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.call_descriptions import describe_call
+from hourglass.chain.contracts.safe import SafeCall
+from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.endpoints.advice import with_error_advice
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.safe import SafeCall
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.transactions.pricing import TransactionCause
-from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ConfigError
 from hourglass.operations.payer import ReportingSender
 from hourglass.reasons import Reason

@@ -14,9 +14,7 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ConnectionConfig
-from hourglass.chain.endpoints.opening import chain_id_of, connection_wrapper, open_endpoints
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.safe import (
+from hourglass.chain.contracts.safe import (
     GUARD_SLOT,
     MULTI_SEND_ADDRESSES,
     SAFE,
@@ -26,7 +24,9 @@ from hourglass.chain.safe import (
     split_into_batches,
     transaction_fields,
 )
-from hourglass.chain.view_calls import ContractCalls
+from hourglass.chain.endpoints.opening import chain_id_of, connection_wrapper, open_endpoints
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.errors import ConfigError
 from hourglass.operations.safe.fork import Fork, MinedCall
 from hourglass.operations.safe.sender import ADD_TO_BATCH

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.builds import find_earlier_deployments
 from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.builds import find_earlier_deployments
 from hourglass.chain.fees.tokens import balance_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ConfigError

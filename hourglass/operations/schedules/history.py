@@ -4,10 +4,10 @@ from dataclasses import dataclass
 from functools import partial
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.schedule_marks import ScheduleMark, find_mark
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import ChainLog
-from hourglass.chain.schedule_marks import ScheduleMark, find_mark
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import SpendingLimits

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass
 
-from hourglass.chain.builds import builds_of, find_earlier_deployments
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.builds import builds_of, find_earlier_deployments
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.workflow.identifiers import Address

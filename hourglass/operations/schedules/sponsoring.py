@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
-from hourglass.chain.builds import released_builds
 from hourglass.chain.client import EvmChain
-from hourglass.chain.code_identity import creates
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.builds import released_builds
+from hourglass.chain.contracts.code_identity import creates
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.errors import RevertedError

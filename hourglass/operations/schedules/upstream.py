@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from hourglass.chain.upstream_policy import lists_starters
+from hourglass.chain.executions.upstream_policy import lists_starters
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.initiators import EvmInitiators
+from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.tables.acceptance import TableCheck, TableChecker
 from hourglass.errors import BusError
 from hourglass.extensions.delivery.contracts.client import open_deliveries

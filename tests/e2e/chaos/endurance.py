@@ -28,7 +28,7 @@ from agent.signer.keys import open_keys
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.signals import run_until_signal

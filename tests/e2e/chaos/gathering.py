@@ -12,7 +12,7 @@ from e2e.chaos.stage import Kept, Stage
 from agent.journal.sqlite import Journal as JournalOnDisk
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.history import History
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex

@@ -13,8 +13,8 @@ from waiting import eventually
 
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
+from hourglass.chain.events.watcher import Reorged, watch
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.watcher import Reorged, watch
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError
 from hourglass.workflow.execution.events import (

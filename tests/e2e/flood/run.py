@@ -20,7 +20,7 @@ from webhook_receiver import TOKEN, Pager, open_pager
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.registration import register
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.project.workflow_files import load_workflow

@@ -10,7 +10,7 @@ from e2e.strangers.service import COVERED_WEI, ETHER, INSURED_PAYLOAD, LIMITS, P
 from event_emitter import numbers
 
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, Receipt
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak

@@ -30,13 +30,13 @@ from agent.sandbox.confinement import Confinement
 from agent.sandbox.quota import Quota
 from hourglass import Call, ChainReader, ChainReadError, ContractError
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ConnectionConfig
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.evm_code import loop, op, push, when
 from hourglass.chain.endpoints.archive import ArchiveFallback
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.evm_code import loop, op, push, when
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError, ConfigError

@@ -38,8 +38,8 @@ from agent.releases.state import CreatorState
 from agent.verification.pipeline import ExecutionOrigin
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ConnectionConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError
 from hourglass.errors import ChainError, ConfigError

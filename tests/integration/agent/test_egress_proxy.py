@@ -31,8 +31,8 @@ from agent.performers.avs_process import child_environment
 from agent.releases.config import CreatorConfig
 from agent.releases.runtime import Downloader
 from hourglass.chain.config import EndpointConfig
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.chain.endpoints.opening import open_endpoint
-from hourglass.chain.releases import Announcement
 from hourglass.chain.transactions.web3signer import Web3SignerAccount
 from hourglass.cli.nodes import node_start
 from hourglass.errors import ChainError, ConfigError, RefusedError, ReleaseError, SignerError

@@ -53,11 +53,11 @@ from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.chain.destination_config import AgentChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.releases import Announcement
 from hourglass.cli.common.output import Format
 from hourglass.cli.doctor.releases import _check_directory
 from hourglass.cli.doctor.results import CheckStatus

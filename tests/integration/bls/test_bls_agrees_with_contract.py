@@ -17,7 +17,7 @@ from hourglass.bls.curve import (
     G2Point,
 )
 from hourglass.bls.signatures import SecretKey, sign, verify
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import deploy_local
 

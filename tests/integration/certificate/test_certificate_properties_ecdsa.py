@@ -26,7 +26,7 @@ from verifier import (
 from hourglass.certificate.digests import ecdsa_domain_separator
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.ecdsa_table import EcdsaCertificate
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.workflow.identifiers import Address, BasisPoints, MessageHash, ReferenceTimestamp, StakeWeight
 
 FIRST_DEPLOYED = Address.parse("0x5FbDB2315678afecb367f032d93F642f64180aa3")

@@ -20,8 +20,8 @@ from hourglass.certificate.slots import Slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender

@@ -17,12 +17,12 @@ from hourglass.certificate.evidence import Equivocation, Statement, build_statem
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import Slot
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.equivocation_judge import Judge
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.equivocation_judge import Judge
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
 from hourglass.testing.chain_under_test import KEYS, MAIN_SET_ID, ONE_PHASE, OPERATORS

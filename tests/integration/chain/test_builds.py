@@ -6,10 +6,10 @@ from dataclasses import dataclass
 import pytest
 from shared_chain import SharedChain, evm
 
-from hourglass.chain.builds import Build, builds_of, find_earlier_deployments, identify_deployment
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.builds import Build, builds_of, find_earlier_deployments, identify_deployment
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.chain_under_test import MAIN_SET_ID, open_anvil_chain
 from hourglass.testing.deployment import Deployment

@@ -7,10 +7,10 @@ from agent.slot_reader import SlotReader
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import SubmitPhaseResult
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
-from hourglass.chain.state_reader import StateReader
-from hourglass.chain.view_calls import ContractCalls
+from hourglass.chain.reading.state_reader import StateReader
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest

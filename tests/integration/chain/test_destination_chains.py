@@ -16,9 +16,9 @@ from transported_tables import WHICH, Member, Transported, keys, operator
 from hourglass.chain.block_time import MIN_BLOCK_S
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.history_probes import pinned_read_age_s
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.reading.history_probes import pinned_read_age_s
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.context import Context
 from hourglass.cli.doctor.destination_chains import check_destination_chains

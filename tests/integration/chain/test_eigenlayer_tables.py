@@ -12,7 +12,7 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, MAINNET, SEPOLIA
 from hourglass.chain.tables.operator_sets import operator_set_state, require_valid_tables
 from hourglass.chain.tables.roots import root_is_disabled

@@ -19,8 +19,8 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.urls import mask_url
+from hourglass.chain.events.watcher import HeadAdvanced, watch
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SET, ChainUnderTest

@@ -12,8 +12,8 @@ from aggregator.config import AggregatorConfig
 from aggregator.gas_cover import GasCover
 from hourglass.chain.calls import Call, CheckPhaseTimeout, ExecuteWorkflow, Receipt
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.fees.covers import VaultCovers
-from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError

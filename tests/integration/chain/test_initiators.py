@@ -9,9 +9,9 @@ from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.initiators import EvmInitiators
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.initiators import EvmInitiators
-from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.calls import encode_start

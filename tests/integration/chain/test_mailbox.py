@@ -17,10 +17,10 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.calls import CallContract, SubmitTaskResult
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.encoding.submitted_certificate import decode_verified_certificate
 from hourglass.chain.port import Block
-from hourglass.chain.submitted_certificate import decode_verified_certificate
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified

@@ -9,7 +9,7 @@ from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.registration import register
+from hourglass.chain.contracts.registration import register
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.client import SpendingLimits, open_schedules
 from hourglass.operations.payer import ReportingSender

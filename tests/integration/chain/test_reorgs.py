@@ -16,9 +16,9 @@ from aggregator.sources.phases import PhaseSource
 from hourglass.chain.calls import ExecuteWorkflow, Receipt, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,

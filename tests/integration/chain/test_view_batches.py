@@ -2,9 +2,9 @@
 
 from shared_chain import SharedChain
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.view_batches import MAX_VIEWS
-from hourglass.chain.view_calls import ContractCalls
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.view_batches import MAX_VIEWS
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 WORD = b"\xef" + bytes(range(31))

@@ -5,11 +5,11 @@ from contextlib import aclosing
 
 from waiting import TIMEOUT_S
 
-from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
-from hourglass.chain.codec import load_contract
-from hourglass.chain.log_bloom import may_have_events
-from hourglass.chain.watcher import HeadAdvanced, Reorged, WatchEvent, watch
+from hourglass.chain.encoding.calldata import encode_calldata
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.log_bloom import may_have_events
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged, WatchEvent, watch
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, ChainUnderTest
 from hourglass.workflow.execution.events import (
     LoggedEvent,

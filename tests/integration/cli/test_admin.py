@@ -10,9 +10,9 @@ from real_safe import RealSafe
 from safe_commands import DELAY_S, SafeUser, deploy_timelock, functions
 from shared_chain import SharedChain, evm
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.roles import ROLES
-from hourglass.chain.upgrades import VERSIONS
+from hourglass.chain.contracts.roles import ROLES
+from hourglass.chain.contracts.upgrades import VERSIONS
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest, open_anvil_chain
 from hourglass.testing.deployment import DeploymentScript

@@ -13,10 +13,10 @@ from shared_chain import SharedChain, evm
 
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract
-from hourglass.chain.event_reader import EventReader
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.pools import DAY_S, Pools
 from hourglass.chain.fees.tokens import ETHER as CURRENCY
+from hourglass.chain.reading.event_reader import EventReader
 from hourglass.client import Client
 from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.pay.earnings import find_pending_shares

@@ -30,8 +30,8 @@ from hourglass.avs.steps import make_plan
 from hourglass.avs.steps.ownership import OWNER_ROLES
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.roles import ROLES, role_holders
+from hourglass.chain.contracts.roles import ROLES, role_holders
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.avs.applying import Applier
 from hourglass.cli.avs.files import load_invitation
@@ -300,7 +300,7 @@ async def test_the_owners_calls_are_verified_and_split(
         await launch.apply()
     assert not list(launch.file.parent.glob("*.safe.*"))
 
-    monkeypatch.setattr("hourglass.chain.safe.MAX_BATCH_GAS", 1)
+    monkeypatch.setattr("hourglass.chain.contracts.safe.MAX_BATCH_GAS", 1)
     batches = (await launch.apply())["batches"]
     assert [Path(batch["file"]).name for batch in batches] == [
         f"avs.{SOURCE}.part{n}.safe.json" for n in (1, 2)

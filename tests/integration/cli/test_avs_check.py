@@ -18,7 +18,7 @@ from hourglass.avs.control import Strength, find_control
 from hourglass.avs.deployment import MACHINE, TIMELOCK
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.table_rule import TableFacts
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.cli.avs import stake_checks
 from hourglass.cli.avs.files import load_avs

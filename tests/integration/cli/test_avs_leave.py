@@ -25,8 +25,8 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.contracts.create2 import deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app

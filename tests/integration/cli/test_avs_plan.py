@@ -16,7 +16,7 @@ from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, TIMELOCK
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.avs.probes import LEAVES, probe_strategy
 from hourglass.avs.steps import eigenlayer, mistakes
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.testing.deployment import DeploymentScript

@@ -41,7 +41,7 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.certificate.ticks import CertifiedTick, encode_bitmap
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import declare_functions, load_contract
+from hourglass.chain.encoding.codec import declare_functions, load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.avs.files import load_avs

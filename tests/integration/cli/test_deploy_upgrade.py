@@ -16,8 +16,8 @@ from transactions import transact
 from typer.testing import CliRunner
 
 from hourglass.chain.calls import Account, CallContract
-from hourglass.chain.codec import load_contract
-from hourglass.chain.upgrades import VERSIONS
+from hourglass.chain.contracts.upgrades import VERSIONS
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.errors import ConfigError

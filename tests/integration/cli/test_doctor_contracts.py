@@ -16,11 +16,11 @@ from released_machines import deploy_released, put_behind_proxy
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, SetMaxTableAge
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.chain.transactions.sender import TransactionSender

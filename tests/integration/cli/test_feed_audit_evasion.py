@@ -19,7 +19,7 @@ from integration.cli.test_feed_audit import (
 )
 from structlog.testing import capture_logs
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints import lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.cli.common.network import load_network

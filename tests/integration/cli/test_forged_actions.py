@@ -10,8 +10,8 @@ from integration.cli.test_feed_audit import FORGERS
 
 from hourglass import Call, Context, Workflow
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call

@@ -13,9 +13,9 @@ import yaml
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import Call
-from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import deploy_if_missing
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_6, GasDeposits, build_call
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app

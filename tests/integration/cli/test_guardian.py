@@ -18,7 +18,7 @@ from waiting import eventually
 
 from hourglass.certificate.digests import definition_hash, phase_definition_tuple
 from hourglass.chain.calls import Account
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
 from hourglass.testing.anvil import Anvil

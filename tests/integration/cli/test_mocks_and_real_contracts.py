@@ -14,7 +14,7 @@ from safe_commands import SafeUser
 from shared_chain import SharedChain
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import FACTORY
+from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.local_networks import is_local_network
 from hourglass.cli.local.contracts import local_chain_config
 from hourglass.cli.local.fixed_addresses import deploy_at_known_addresses

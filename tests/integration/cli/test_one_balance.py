@@ -12,8 +12,8 @@ from fee_vaults import open_at_cost_vault, open_vault
 from released_schedules import deployed_beside
 from safe_commands import functions
 
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.builds import Build
 from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.storage_costs import AMSTERDAM

@@ -13,9 +13,9 @@ from unit.workflow.test_update_rules import define, hourly
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.certificate.digests import definition_hash
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import Account
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.client import Client
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import definition_tuple

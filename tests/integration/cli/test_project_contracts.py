@@ -9,8 +9,8 @@ import pytest
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.local.contracts import deploy_locally
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ConfigError

@@ -15,8 +15,8 @@ from fee_vaults import PRICES, open_at_cost_vault
 from safe_commands import functions
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.network import load_network

@@ -16,8 +16,8 @@ from fee_vaults import PRICES, create, open_vault
 from safe_commands import functions
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
 from hourglass.chain.transactions.receipt_polling import TransactionMonitor
 from hourglass.cli.common.network import load_network

@@ -19,8 +19,8 @@ from typer.testing import CliRunner, Result
 
 from hourglass import Workflow
 from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.schedule_marks import ScheduleMark
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.client import Client

@@ -17,10 +17,10 @@ from real_safe import RealSafe
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
-from hourglass.chain.call_descriptions import describe_call
-from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout, ExecuteWorkflow, Receipt
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.call_descriptions import describe_call
+from hourglass.chain.encoding.calldata import encode_calldata
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit

@@ -13,7 +13,7 @@ from shared_chain import SharedChain
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.safe import GUARD_SLOT, MULTI_SEND_ADDRESSES
+from hourglass.chain.contracts.safe import GUARD_SLOT, MULTI_SEND_ADDRESSES
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.operations.project.templates import write_project
@@ -146,7 +146,7 @@ async def test_addresses_are_recorded_only_after_the_safe_has_deployed(
 async def test_calls_beyond_one_transaction_are_split_into_parts(
     user: SafeUser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("hourglass.chain.safe.MAX_BATCH_GAS", 1)
+    monkeypatch.setattr("hourglass.chain.contracts.safe.MAX_BATCH_GAS", 1)
     batches = (await user.do("workflow", "register", "w.py:shop"))["batches"]
     assert [functions(batch) for batch in batches] == [
         ["registerWorkflow"],

@@ -10,8 +10,8 @@ from released_schedules import deployed_beside
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
-from hourglass.chain.builds import Build
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.testing.deployment import Deployment

@@ -14,10 +14,10 @@ from fee_vaults import PRICES, open_vault
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
-from hourglass.chain.builds import builds_of
 from hourglass.chain.calls import Account
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.contracts.builds import builds_of
+from hourglass.chain.contracts.create2 import deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.schedules.contracts.client import EvmSchedules

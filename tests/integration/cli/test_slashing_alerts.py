@@ -27,10 +27,10 @@ from agent.slashing.watch import SetWatch
 from hourglass.avs.deployment import MANAGER
 from hourglass.avs.slasher import SLASHER, WAD, Slasher
 from hourglass.chain.block_time import BlockSpan
-from hourglass.chain.codec import load_contract
-from hourglass.chain.event_reader import EventReader
+from hourglass.chain.contracts.slashing import OPERATOR_SLASHED
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import ChainLog
-from hourglass.chain.slashing import OPERATOR_SLASHED
+from hourglass.chain.reading.event_reader import EventReader
 from hourglass.cli.app import app
 from hourglass.errors import ChainError
 from hourglass.monitoring.metrics import Metric

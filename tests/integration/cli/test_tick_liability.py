@@ -9,7 +9,7 @@ from integration.cli.test_feed_audit import FORGERS, Oracle, build_workflow, sin
 
 from hourglass.avs.tick_liability import choose_terms
 from hourglass.certificate.submitted_ticks import find_ticks
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.feed_thresholds import read_versions
 from hourglass.workflow.identifiers import BasisPoints
 

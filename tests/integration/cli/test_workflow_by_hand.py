@@ -12,7 +12,7 @@ from local_network_driver import WORKFLOWS
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError, HourglassError, RevertedError
 from hourglass.reasons import Reason

@@ -12,8 +12,8 @@ from shared_chain import SharedChain
 
 from hourglass import Context, Workflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.client import Client, DeployedContract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError

@@ -10,9 +10,9 @@ import yaml
 from shared_chain import SharedChain
 
 from hourglass import Context, Workflow
-from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.cli.avs.starter_checks import check_listed_schedules
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.client import Client

@@ -4,7 +4,7 @@ import pytest
 from verifier import NO_CERTIFICATE, Verifier
 
 from hourglass.bls.signatures import default_backend
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.devtools.bench.certify import generate_operators
 from hourglass.devtools.bench.peers import (
     VERIFIER,

@@ -13,7 +13,7 @@ from transactions import transact
 from trigger_cases import DEPENDENCIES, TriggerCases
 
 from hourglass.certificate.ecdsa import recover_signer
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.testing.anvil import Anvil
 from hourglass.workflow.conditions.trigger_conditions import Always, TriggerConditionType, TriggerError

@@ -11,7 +11,7 @@ from agent.journal.block_log import BlockLog, block_log_of, read_logged_blocks
 from agent.journal.pruning import RETENTION_S
 from agent.journal.sqlite import Journal
 from hourglass.chain.port import Block
-from hourglass.chain.tick_blocks import TickBlock
+from hourglass.chain.reading.tick_blocks import TickBlock
 from hourglass.cli.nodes.journal import app
 from hourglass.errors import ConfigError
 

@@ -20,7 +20,7 @@ from agent.remote_deliveries import WatchedChains
 from hourglass import contract_approval
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import sign_digest
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block, Chain, ChainLog, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

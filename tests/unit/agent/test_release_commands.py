@@ -18,7 +18,7 @@ from agent.egress.gateway import Gateway
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder, write_atomically
 from agent.releases.policy import Decision
-from hourglass.chain.releases import Announcement
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.cli.common.output import Format
 from hourglass.cli.doctor.releases import _check_egress
 from hourglass.cli.nodes import agent_releases, release_review

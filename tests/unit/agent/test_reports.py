@@ -23,7 +23,7 @@ from hourglass.certificate.report_expiry import (
     next_expiry,
     valid_expiries,
 )
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError

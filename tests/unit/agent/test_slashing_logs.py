@@ -7,8 +7,8 @@ from unittest.mock import Mock
 import pytest
 
 from agent.slashing.log_window import MAX_EVENTS, LogWindow
+from hourglass.chain.contracts.slashing import SlasherUpdate, completed_changes
 from hourglass.chain.port import ChainLog
-from hourglass.chain.slashing import SlasherUpdate, completed_changes
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber

@@ -12,7 +12,7 @@ from aggregator.sources.phases import PhaseSource
 from aggregator.sponsorship import SponsorshipResolver
 from hourglass import Context, Workflow
 from hourglass.chain.calls import Call, CheckPhaseTimeout
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError

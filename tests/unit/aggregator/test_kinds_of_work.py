@@ -20,7 +20,7 @@ from aggregator.leader_rotation import (
     WorkState,
 )
 from aggregator.work.base import Work
-from hourglass.chain.past_events import AllEvents
+from hourglass.chain.events.past_events import AllEvents
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.network import memory_network

@@ -17,10 +17,10 @@ from aggregator.sources.port import OpenWork
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.chain.calls import CheckPhaseTimeout
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber, ChainTime

@@ -11,8 +11,8 @@ from aggregator.leader_rotation import LeaderRotation
 from aggregator.session_driver import SessionDependencies
 from aggregator.sources.port import OpenWork
 from aggregator.work.phases import PhaseWork
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.port import Block
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 

@@ -35,8 +35,8 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.certificate.slots import ContractKind
-from hourglass.chain.calldata import call_target
 from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
+from hourglass.chain.encoding.calldata import call_target
 from hourglass.chain.tasks.as_phase import task_to_phase_definition
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -10,8 +10,8 @@ from aggregator.sources.port import OpenWork
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.port import Block
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from hourglass.avs.config import AvsConfig
 from hourglass.avs.networks import BASE
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.eigenlayer import SEPOLIA
 from hourglass.cli.app import app
 from hourglass.cli.avs.files import describe_misread_numbers, load_avs

@@ -11,9 +11,9 @@ from hourglass.avs.history import ROLE_GRANTED, Grants, History
 from hourglass.avs.log_cache import LogCache
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.timelock import ZERO_WORD, Operation, Timelock
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block, ChainLog
-from hourglass.chain.timelock import ZERO_WORD, Operation, Timelock
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from hourglass.chain.authorization import MAX_UPSTREAM_DEPTH, Authorization
+from hourglass.chain.executions.authorization import MAX_UPSTREAM_DEPTH, Authorization
 from hourglass.chain.port import ChainLog
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import (

@@ -16,8 +16,8 @@ from hourglass.chain.block_time import (
     first_block_since,
     measure_block_time_s,
 )
-from hourglass.chain.followed_blocks import FollowedBlocks
-from hourglass.chain.past_events import FIRST_BLOCKS
+from hourglass.chain.events.followed_blocks import FollowedBlocks
+from hourglass.chain.events.past_events import FIRST_BLOCKS
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.events import MINING_MARGIN_S

@@ -8,11 +8,11 @@ from typing import Any, cast
 import pytest
 from eth_utils.abi import abi_to_signature, collapse_if_tuple
 
-from hourglass.chain.call_descriptions import MAX_DEPTH, describe_call, summarize_call
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
-from hourglass.chain.catalogue import decode_bundled_error
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.contracts.call_descriptions import MAX_DEPTH, describe_call, summarize_call
+from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.encoding.catalogue import decode_bundled_error
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.tokens import ERC20
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding.abi import encode

@@ -16,8 +16,6 @@ from hourglass.certificate.digests import (
     phase_definition_tuple,
     phase_options_tuple,
 )
-from hourglass.chain import decoding
-from hourglass.chain.calldata import call_value_wei, encode_calldata
 from hourglass.chain.calls import (
     Call,
     CancelExecution,
@@ -27,7 +25,9 @@ from hourglass.chain.calls import (
     SetPaused,
     Trigger,
 )
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding import decoding
+from hourglass.chain.encoding.calldata import call_value_wei, encode_calldata
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.testing.fakes.chain.logs import raw_event
 from hourglass.workflow.definition import (
     FailurePolicy,

@@ -5,7 +5,7 @@ from importlib import resources
 
 import pytest
 
-from hourglass.chain.contract_errors import REASONS, reason_for_contract_error
+from hourglass.chain.reverts.contract_errors import REASONS, reason_for_contract_error
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus

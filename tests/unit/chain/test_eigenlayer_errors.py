@@ -2,9 +2,9 @@
 
 from unittest.mock import Mock
 
-from hourglass.chain.eigenlayer_errors import SIGNATURES
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.view_calls import ContractCalls
+from hourglass.chain.reading.view_calls import ContractCalls
+from hourglass.chain.reverts.eigenlayer_errors import SIGNATURES
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason

@@ -8,9 +8,9 @@ from typing import Any, cast
 import pytest
 from eth_utils.abi import abi_to_signature
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.view_calls import ContractCalls
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason

@@ -5,9 +5,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.operator_keys import OperatorKeys
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.operator_keys import OperatorKeys
 from hourglass.errors import BusError, ChainError
 from hourglass.reasons import Reason
 from hourglass.records import timeline_reader

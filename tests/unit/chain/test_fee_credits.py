@@ -6,7 +6,7 @@ import pytest
 import samples
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.credits import credited_wei
 from hourglass.workflow.identifiers import Address, TxHash

@@ -16,7 +16,7 @@ from hourglass.certificate.operator_table import Operator
 from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE, RangeSize
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
-from hourglass.chain.followed_blocks import (
+from hourglass.chain.events.followed_blocks import (
     MAX_CONCURRENT_BLOCKS,
     FindCommonAncestor,
     FollowedBlocks,
@@ -24,9 +24,9 @@ from hourglass.chain.followed_blocks import (
     ReadSettledRange,
     WaitForBlock,
 )
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged, WatchEvent, watch
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.watcher import HeadAdvanced, Reorged, WatchEvent, watch
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain

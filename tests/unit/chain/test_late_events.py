@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 import pytest
 
+from hourglass.chain.events.watcher import Reorged, watch
 from hourglass.chain.port import Block
-from hourglass.chain.watcher import Reorged, watch
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated

@@ -4,11 +4,11 @@ from typing import Any
 
 import samples
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.event_reader import EventReader
-from hourglass.chain.log_bloom import read_bloom
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.log_bloom import read_bloom
 from hourglass.chain.port import Block
-from hourglass.chain.view_calls import ContractCalls
+from hourglass.chain.reading.event_reader import EventReader
+from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 EVERYBODY = (1 << 2_048) - 1

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import DECODING_ERRORS, decode_log
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.decoding import DECODING_ERRORS, decode_log
 from hourglass.chain.tasks.mailbox import build_task_event
 from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskCreated

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
+from hourglass.chain.events.watcher import HeadAdvanced, watch
 from hourglass.chain.port import Block
-from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import declare_functions, load_contract
+from hourglass.chain.contracts.timelock import Timelock
+from hourglass.chain.encoding.codec import declare_functions, load_contract
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError
 from hourglass.chain.fees.tokens import read_currency
-from hourglass.chain.timelock import Timelock
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer

@@ -12,9 +12,9 @@ from random import Random
 import pytest
 
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
+from hourglass.chain.events.poll_schedule import PollSchedule
+from hourglass.chain.events.watcher import IDLE_HASH_CHECK_S, MIN_POLL_GAP_S, HeadAdvanced, Reorged, watch
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.poll_schedule import PollSchedule
-from hourglass.chain.watcher import IDLE_HASH_CHECK_S, MIN_POLL_GAP_S, HeadAdvanced, Reorged, watch
 from hourglass.devtools.bench.rpc import FAST, STEADY, UNEVEN, BlockTiming, event_delays
 from hourglass.testing.paced_chain import PacedChain, PacedEvent
 from hourglass.testing.virtual_time import run_simulated

@@ -7,7 +7,7 @@ import samples
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.provider_errors import (
     is_already_known,
     mempool_rejection_reason,

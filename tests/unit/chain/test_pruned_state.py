@@ -25,15 +25,15 @@ from hourglass.avs.endpoint_needs import EndpointNeeds
 from hourglass.avs.roles import Role
 from hourglass.bus.server_version import TESTED_VERSION, describe_outdated
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EndpointConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints import opening
 from hourglass.chain.endpoints.archive import BACKOFF_S, ArchiveFallback
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.history_probes import keeps_state
 from hourglass.chain.loop_time import loop_time
+from hourglass.chain.reading.history_probes import keeps_state
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.full_node import KEPT_STATES, serve_full_node

@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.chain.registration import register, sync_hash_only_phases
+from hourglass.chain.contracts.registration import register, sync_hash_only_phases
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

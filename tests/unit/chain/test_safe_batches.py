@@ -2,8 +2,8 @@
 
 import pytest
 
+from hourglass.chain.contracts.safe import MAX_BATCH_GAS, SafeCall, split_into_batches
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
-from hourglass.chain.safe import MAX_BATCH_GAS, SafeCall, split_into_batches
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 GUARD = "requireActivePhase"

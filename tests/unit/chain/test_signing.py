@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from waiting import TIMEOUT_S
 
-from hourglass.chain.signature_checks import EthAccount, transaction_fields
 from hourglass.chain.transactions.encoding import signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
+from hourglass.chain.transactions.signature_checks import EthAccount, transaction_fields
 from hourglass.workflow.identifiers import Address, ChainId
 
 NUMBERS = st.integers(0, 2**64 - 1)
@@ -47,7 +47,7 @@ def test_it_signs_what_eth_account_signs(transaction: Transaction, secret: bytes
 @pytest.mark.parametrize(
     "module",
     [
-        "hourglass.chain.signature_checks",
+        "hourglass.chain.transactions.signature_checks",
         "hourglass.chain.client",
         "hourglass.testing.deployment",
         "hourglass.bls.reference",

@@ -8,8 +8,8 @@ from certificate_cases import BACKEND, Case, table_of
 from ecdsa_cases import EcdsaCase, ecdsa_table_of
 
 from hourglass.certificate.certification import signers_of
-from hourglass.chain.codec import load_contract
-from hourglass.chain.submitted_certificate import extract_certificate
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.submitted_certificate import extract_certificate
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, Attempt, MessageHash, PhaseIndex, Round, StakeWeight
 

@@ -20,8 +20,8 @@ from aggregator.table_routes import MISS_BURST, MISS_INTERVAL_S, RESERVED_SETS, 
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints import opening
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.tables.copies import MAX_CACHED_COPIES, ROUTE, TableCopies, encode_copy

@@ -9,7 +9,7 @@ from waiting import on_virtual_time
 
 from hourglass.chain.block_time import DatedBlock
 from hourglass.chain.port import Block
-from hourglass.chain.tick_blocks import TickBlockFinder
+from hourglass.chain.reading.tick_blocks import TickBlockFinder
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 

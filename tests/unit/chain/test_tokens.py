@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract
+from hourglass.chain.encoding.codec import Contract
 from hourglass.chain.fees.tokens import ERC20, ETHER, Currency, build_approval_calls, read_currency
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import Address

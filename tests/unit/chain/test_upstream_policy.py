@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from hourglass.chain.authorization import Authorization
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError

@@ -6,7 +6,11 @@ import pytest
 
 from hourglass import approved_by, contract_approval
 from hourglass.certificate.ecdsa import address_of, sign_digest
-from hourglass.chain.approvals import MAX_CHECKS_PER_ACCOUNT, RECOVERIES_PER_STEP, verified_approvals
+from hourglass.chain.executions.approvals import (
+    MAX_CHECKS_PER_ACCOUNT,
+    RECOVERIES_PER_STEP,
+    verified_approvals,
+)
 from hourglass.workflow.conditions.approval_encoding import CURVE_ORDER, normalize_signature
 from hourglass.workflow.conditions.trigger_rules import build_trigger_data
 from hourglass.workflow.encoding import abi
@@ -62,7 +66,9 @@ async def test_long_list_of_signatures_lets_other_tasks_run(
     monkeypatch: pytest.MonkeyPatch, listed: tuple[Address, ...], recoveries: int
 ) -> None:
     recovered: list[bytes] = []
-    monkeypatch.setattr("hourglass.chain.approvals.recover_signer", lambda _, each: recovered.append(each))
+    monkeypatch.setattr(
+        "hourglass.chain.executions.approvals.recover_signer", lambda _, each: recovered.append(each)
+    )
 
     async def check(*_: object) -> bool:
         raise AssertionError

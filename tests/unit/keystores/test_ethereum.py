@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from hourglass.certificate.ecdsa import address_of
-from hourglass.chain.signature_checks import EthAccount
+from hourglass.chain.transactions.signature_checks import EthAccount
 from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import aes_128_ctr
 from hourglass.keystores.ethereum import read_ethereum_keystore, write_ethereum_keystore

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.errors import ConfigError
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code

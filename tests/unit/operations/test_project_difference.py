@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from hourglass.chain.schedule_marks import ScheduleMark, find_mark
+from hourglass.chain.contracts.schedule_marks import ScheduleMark, find_mark
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
 from hourglass.operations.declared.trigger_diff import Declared, Trigger, Undeclared, compare
 from hourglass.operations.releases import removed

@@ -6,7 +6,7 @@ import pytest
 import samples
 from samples import OPERATORS, SET, TABLE
 
-from hourglass.chain.releases import Announcement
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import ConfigError
 from hourglass.operations.releases.history import ReleaseHistory
 from hourglass.operations.releases.publishing import check_mirrors, project_label

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 from hourglass.chain.calls import CancelExecution
-from hourglass.chain.execution_events import find_block_at_time
+from hourglass.chain.events.execution_events import find_block_at_time
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, list_executions

@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.chain.decoding import format_contract_error
+from hourglass.chain.encoding.decoding import format_contract_error
 from hourglass.secrets.redaction import redact_for_publication
 
 

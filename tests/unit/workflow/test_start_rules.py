@@ -3,7 +3,7 @@
 import pytest
 
 from hourglass import Workflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.errors import DefinitionError
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from trigger_cases import DEPENDENCIES, LEAST, MOST, SIGNERS, TOPICS, TriggerCases, envelope
 from vectors import load, raw
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.errors import DefinitionError
 from hourglass.reasons import Reason
 from hourglass.testing.handlers import logged

@@ -14,7 +14,7 @@ from random import Random
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Account, Batch, Call, CallContract, SubmitPhaseResult, SubmitTaskResult
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.devtools.simulator.adversary.chain_requests import Target, find_targets
 from hourglass.devtools.simulator.adversary.coalition import (
     Coalition,

@@ -13,7 +13,7 @@ from math import inf
 from typing import NamedTuple
 
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.oracle.actions import ActionOracle

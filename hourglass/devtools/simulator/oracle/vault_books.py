@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT, CONTRACT, Stream, Table
 from hourglass.testing.fakes.chain.ledger import MinedBlock, PooledTransaction
 from hourglass.workflow.identifiers import Address, ExecutionId

@@ -14,10 +14,10 @@ import structlog
 
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
 from hourglass.chain.client import EvmChain
-from hourglass.chain.decoding import decode_chain_logs
+from hourglass.chain.encoding.decoding import decode_chain_logs
+from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
 from hourglass.chain.port import Block, ChainLog
-from hourglass.chain.view_batches import MAX_VIEWS
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import (

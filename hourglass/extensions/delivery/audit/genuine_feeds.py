@@ -8,8 +8,8 @@ import re
 from dataclasses import dataclass
 from functools import cache
 
-from hourglass.chain.builds import builds_of
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.builds import builds_of
 from hourglass.chain.port import Chain
 from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, build_view_call, read_identity
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber

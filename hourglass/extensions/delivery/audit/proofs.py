@@ -10,8 +10,8 @@ from hourglass.certificate.certification import signers_of
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick, find_ticks
 from hourglass.chain.client import EvmChain
+from hourglass.chain.encoding.submitted_certificate import decode_verified_certificate, find_certificates
 from hourglass.chain.port import Chain
-from hourglass.chain.submitted_certificate import decode_verified_certificate, find_certificates
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import FeedValue, values_in
 from hourglass.reasons import RETRYABLE_RPC_REASONS

@@ -4,14 +4,14 @@ import asyncio
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from hourglass.chain import decoding
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
+from hourglass.chain.encoding import decoding
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
-from hourglass.chain.results import read_phase_result
+from hourglass.chain.executions.results import read_phase_result
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
 from hourglass.extensions.delivery.contracts.execution_numbers import (

@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from typing import Any
 
-from hourglass.chain.catalogue import decode_bundled_error
-from hourglass.chain.codec import ERROR_SELECTOR, SELECTOR_BYTES, load_contract
-from hourglass.chain.contract_errors import reason_for_contract_error
-from hourglass.chain.decoding import format_contract_error
-from hourglass.chain.other_errors import decode_external_error
+from hourglass.chain.encoding.catalogue import decode_bundled_error
+from hourglass.chain.encoding.codec import ERROR_SELECTOR, SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.decoding import format_contract_error
+from hourglass.chain.reverts.contract_errors import reason_for_contract_error
+from hourglass.chain.reverts.other_errors import decode_external_error
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.reasons import Reason

@@ -7,7 +7,7 @@ extends a bundled one is recognized.
 from enum import StrEnum
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.workflow.identifiers import Address
 
 

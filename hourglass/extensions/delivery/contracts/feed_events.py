@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.submitted_ticks import FeedSource
-from hourglass.chain.codec import SELECTOR_BYTES
+from hourglass.chain.encoding.codec import SELECTOR_BYTES
+from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.port import Chain, ChainLog
-from hourglass.chain.view_batches import ViewCall
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BasisPoints, OperatorSetId

@@ -4,7 +4,7 @@ from contextlib import suppress
 from functools import partial
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak

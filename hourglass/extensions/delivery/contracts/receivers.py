@@ -8,7 +8,7 @@ consumer. Anyone can also deliver an old result after a newer one.
 from functools import partial
 from typing import TYPE_CHECKING
 
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.workflow.identifiers import WORD_BYTES, Address

@@ -11,7 +11,7 @@ from typing import Any
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak

@@ -27,9 +27,9 @@ from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from hourglass.chain.block_time import MAX_REWIND_SPAN, BlockSpan
 from hourglass.chain.calls import SubmitPhaseResult
+from hourglass.chain.events.past_events import BackfillBatch
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.past_events import BackfillBatch
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
     TRUST_REASONS,

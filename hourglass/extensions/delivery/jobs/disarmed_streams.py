@@ -16,9 +16,9 @@ import structlog
 from aggregator.session_driver import SessionDriver
 from aggregator.work.base import Work
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.view_batches import MAX_VIEWS, ViewCall
 from hourglass.chain.port import Chain, ExecutionView
-from hourglass.chain.view_batches import MAX_VIEWS, ViewCall
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Deliveries, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet

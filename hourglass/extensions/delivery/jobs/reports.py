@@ -17,10 +17,10 @@ from aggregator.leader_rotation import WorkState, retry_forever
 from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot
+from hourglass.chain.events.past_events import BackfillBatch
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.gas_deposits import build_call
-from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.port import Block, Chain
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
     Deliveries,

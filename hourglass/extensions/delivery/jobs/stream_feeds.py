@@ -31,10 +31,10 @@ from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.work.base import Work
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.forwarder import read_forwarder, update_gas_limit

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from hourglass.chain.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.extensions.fees.earlier.shares import PER_SHARE_ERRORS, UNSETTLED, PhaseShares, Share

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.workflow.identifiers import Address

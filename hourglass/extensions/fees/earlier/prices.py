@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.tokens import Currency, read_currency
 from hourglass.chain.fees.vault import FeeSchedule, FeeVault
 from hourglass.common.amounts import format_gwei

@@ -17,7 +17,7 @@ from aggregator.session_driver import SendCall, SessionDependencies
 from aggregator.ticking_streams import TickingStreams
 from aggregator.work.base import Work
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.watcher import HeadAdvanced
+from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.fees.earlier.calls import CorrectPeriod, SettlePeriod
 from hourglass.extensions.fees.earlier.meter import Meter, Period, Progress, StreamRate

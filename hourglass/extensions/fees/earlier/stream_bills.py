@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import CallContract
-from hourglass.chain.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.fees.tokens import ETHER, Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.timestamps import format_timestamp

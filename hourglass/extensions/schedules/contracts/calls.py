@@ -3,7 +3,7 @@
 from typing import Any
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent

@@ -8,9 +8,9 @@ from typing import Any, TypeVar
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.decoding import DECODING_ERRORS
+from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.encoding.decoding import DECODING_ERRORS
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel

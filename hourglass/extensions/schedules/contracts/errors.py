@@ -1,8 +1,8 @@
 """Converts a schedule's revert data to the reason why no execution was started."""
 
-from hourglass.chain.catalogue import decode_bundled_error
-from hourglass.chain.contract_errors import reason_for_contract_error
-from hourglass.chain.decoding import format_contract_error
+from hourglass.chain.encoding.catalogue import decode_bundled_error
+from hourglass.chain.encoding.decoding import format_contract_error
+from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartRejection
 from hourglass.reasons import Reason
 

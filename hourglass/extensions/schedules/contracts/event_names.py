@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak

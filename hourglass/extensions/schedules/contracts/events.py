@@ -6,10 +6,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block, first_block_since
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, sparse_search_range_size
+from hourglass.chain.executions.results import add_origin_topics
 from hourglass.chain.port import Block, Chain, ChainLog
-from hourglass.chain.results import add_origin_topics
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_start

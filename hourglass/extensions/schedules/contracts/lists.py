@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block
-from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges, sparse_search_range_size
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from hourglass.chain.decoding import DECODING_ERRORS
+from hourglass.chain.encoding.decoding import DECODING_ERRORS
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import (

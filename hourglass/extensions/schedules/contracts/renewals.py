@@ -4,12 +4,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Protocol
 
-from hourglass.chain.builds import Build, builds_of
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.builds import Build, builds_of
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import latest_table_info

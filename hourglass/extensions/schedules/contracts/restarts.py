@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, sparse_search_range_size
+from hourglass.chain.executions.results import is_stale
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
-from hourglass.chain.results import is_stale
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart

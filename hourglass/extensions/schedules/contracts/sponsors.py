@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.fees.at_cost import CONTRACT, AtCostVault, PayerAccount
 from hourglass.chain.fees.vault import FeeVault

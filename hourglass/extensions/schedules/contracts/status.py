@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.common.amounts import format_gwei
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.budget import counted_start_wei

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass, replace
 
-from hourglass.chain.authorization import Authorization
-from hourglass.chain.initiators import EvmInitiators
+from hourglass.chain.contracts.initiators import EvmInitiators
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import (

@@ -3,7 +3,7 @@
 The check keeps a schedule from spending its deposit on an execution that agents would refuse.
 """
 
-from hourglass.chain.authorization import Authorization
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartRejection
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

@@ -20,10 +20,10 @@ from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, AddressBackoff, re
 from aggregator.session_driver import SendCall
 from aggregator.supervision import supervise
 from aggregator.work.base import Work
-from hourglass.chain.authorization import Authorization
 from hourglass.chain.block_time import BlockSpan
+from hourglass.chain.events.watcher import HeadAdvanced
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.port import Block, Chain
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.errors import (

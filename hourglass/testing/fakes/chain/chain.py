@@ -14,14 +14,14 @@ from typing import Any
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.encoding.calldata import encode_calldata
+from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
-from hourglass.chain.view_batches import ViewCall
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason

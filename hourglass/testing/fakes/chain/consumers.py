@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from hourglass.chain.codec import ERROR_SELECTOR
+from hourglass.chain.encoding.codec import ERROR_SELECTOR
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, PhaseIndex, WorkflowId
 

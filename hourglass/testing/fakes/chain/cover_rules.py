@@ -10,7 +10,7 @@ from typing import Any
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.table_rule import table_lifetime
 from hourglass.chain.calls import CallContract, CancelExecution, ExecuteWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.cover_state import COVER, Cover, CoverState, Offer, buyer_account_address
 from hourglass.testing.fakes.chain.fee_rules import quote_start

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import decode_delivery_revert

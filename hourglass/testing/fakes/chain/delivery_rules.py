@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from hourglass.certificate.digests import execution_id
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
-from hourglass.chain.contract_errors import reason_for_contract_error
-from hourglass.chain.decoding import format_contract_error
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.decoding import format_contract_error
+from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments

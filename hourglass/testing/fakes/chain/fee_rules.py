@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.common.keccak import keccak
 from hourglass.extensions.fees.earlier.meter import Bill

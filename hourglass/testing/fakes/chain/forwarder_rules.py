@@ -12,7 +12,7 @@ from hourglass.certificate.certification import decode_certificate
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER

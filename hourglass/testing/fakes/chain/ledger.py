@@ -23,7 +23,7 @@ from hourglass.chain.calls import (
     SigningAccount,
     SubmitPhaseResult,
 )
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.chain.transactions.plan import TransactionPlan

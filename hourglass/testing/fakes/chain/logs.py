@@ -3,8 +3,8 @@
 from dataclasses import fields
 from functools import lru_cache
 
-from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.decoding import to_camel_case
+from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.encoding.decoding import to_camel_case
 from hourglass.chain.port import ChainLog
 from hourglass.extensions.delivery.contracts.port import Delivered, LoggedDeliveryEvent
 from hourglass.workflow.definition import Consumer

@@ -5,7 +5,7 @@ from dataclasses import astuple, dataclass, replace
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.fees.earlier.meter import Bill, Period, Progress, StreamId, StreamRate
 from hourglass.testing.fakes.chain.fee_rules import require_admin
 from hourglass.testing.fakes.chain.fee_state import METER

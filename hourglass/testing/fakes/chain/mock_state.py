@@ -4,9 +4,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from hourglass.chain.call_batches import CallOutcome
+from hourglass.chain.encoding.call_batches import CallOutcome
+from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.port import Block
-from hourglass.chain.view_batches import ViewCall
 from hourglass.testing.contract_answers import StubContract
 from hourglass.workflow.handler.chain_reads import Transaction
 from hourglass.workflow.identifiers import Address, BlockNumber, TxHash

@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.fee_rules import debit_balance, prepare_fee, start_cost

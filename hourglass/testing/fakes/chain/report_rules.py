@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import ContractState, revert_error
 from hourglass.workflow.definition import Consumer

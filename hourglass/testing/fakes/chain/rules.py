@@ -15,7 +15,7 @@ from hourglass.certificate.certification import AnyCertificate, AnyTable, verify
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.certificate.table_rule import table_lifetime
-from hourglass.chain.contract_errors import reason_for_contract_error
+from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
 from hourglass.errors import PointError, RefusedError, RevertedError
 from hourglass.testing.fakes.chain.at_cost.state import VaultState

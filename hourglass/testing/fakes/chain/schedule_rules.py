@@ -9,7 +9,7 @@ from typing import Any
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CallContract, CancelExecution, CheckPhaseTimeout, ExecuteWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.calls import decode_terms

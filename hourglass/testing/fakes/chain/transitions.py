@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from hourglass.certificate.digests import inputs_hash
 from hourglass.chain.calls import RevertedCall
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import RevertedError

@@ -10,7 +10,7 @@ from shared_chain import SharedChain
 from hourglass import Consumer, Context, Workflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.registration import register
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none, set_consumers

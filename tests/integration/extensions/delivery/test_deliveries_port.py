@@ -11,8 +11,8 @@ from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import Account, Receipt
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.past_events import AllEvents
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError

@@ -10,7 +10,7 @@ from shared_chain import evm
 from hourglass import Call
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.port import Block
 from hourglass.common.keccak import keccak

@@ -16,8 +16,8 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.report_expiry import MAX_LIFETIME_S, next_expiry
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.doctor.destination_chains import check_remote_deliveries

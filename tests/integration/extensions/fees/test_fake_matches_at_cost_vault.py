@@ -19,8 +19,8 @@ from hourglass.certificate.digests import certificate_digest, phase_message_hash
 from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import Account, Call, CallContract, CancelExecution, ExecuteWorkflow
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.pools import AbsenceReport, Pools, PoolTable
 from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.chain.fees.terms import Terms

@@ -9,7 +9,7 @@ from shared_chain import SharedChain
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, SetMaxTableAge
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.testing.chain_under_test import (

@@ -3,9 +3,9 @@
 import pytest
 from shared_chain import SharedChain, evm
 
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules

@@ -12,9 +12,9 @@ from released_schedules import deployed_beside
 from shared_chain import SharedChain
 
 from agent.starting_event_checks import StartingEventChecks
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.builds import Build
 from hourglass.extensions.schedules.contracts import lists
 from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits

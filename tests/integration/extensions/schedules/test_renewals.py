@@ -27,13 +27,13 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.initiators import EvmInitiators
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app

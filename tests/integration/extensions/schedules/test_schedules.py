@@ -16,8 +16,8 @@ from shared_chain import SharedChain
 from hourglass import Context, Workflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.endpoints.block_ranges import RangeSize
-from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts import client
 from hourglass.extensions.schedules.contracts.budget import START_GAS

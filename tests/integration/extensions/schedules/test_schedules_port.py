@@ -13,7 +13,7 @@ from hourglass import Context, Workflow, at_time
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, CallContract, CheckPhaseTimeout, Receipt
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.schedule_rows import schedule_details

@@ -8,9 +8,9 @@ from paying_at_cost import ETHER, GWEI, AtCost
 from released_schedules import deployed_beside
 from shared_chain import SharedChain, evm
 
-from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
 from hourglass.extensions.schedules.contracts.client import EvmSchedules

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import main
 from hourglass.cli.common import sending
 from hourglass.cli.common.context import Context, wrap_command

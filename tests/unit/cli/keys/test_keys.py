@@ -17,7 +17,7 @@ from vectors import load
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.digests import ecdsa_key_registration_digest
 from hourglass.certificate.ecdsa import address_of, recover_signer
-from hourglass.chain.signature_checks import EthAccount
+from hourglass.chain.transactions.signature_checks import EthAccount
 from hourglass.cli.common import key_files
 from hourglass.cli.keys.app import app
 from hourglass.errors import ConfigError

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.errors import ConfigError
 from hourglass.operations.project.artifacts import compiled_contract
 

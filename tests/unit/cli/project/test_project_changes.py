@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 import pytest
 from waiting import eventually, on_virtual_time
 
-from hourglass.chain.builds import Build
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.cli.local import project as local_project
 from hourglass.cli.local.project import LocalProject
 from hourglass.operations.project.changes import changed_contracts

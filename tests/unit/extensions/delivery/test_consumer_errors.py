@@ -7,7 +7,7 @@ import pytest
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
 
-from hourglass.chain.codec import ERROR_SELECTOR, PANIC_SELECTOR, load_contract
+from hourglass.chain.encoding.codec import ERROR_SELECTOR, PANIC_SELECTOR, load_contract
 from hourglass.extensions.delivery.contracts.consumer_errors import decode_delivery_revert, error_text
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 

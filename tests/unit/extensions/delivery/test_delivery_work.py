@@ -18,7 +18,7 @@ from aggregator.leader_rotation import (
     WorkState,
 )
 from hourglass.chain.calls import Call, Receipt
-from hourglass.chain.past_events import AllEvents
+from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (

@@ -2,8 +2,8 @@
 
 import pytest
 
-from hourglass.chain.builds import Build, builds_of
-from hourglass.chain.code_identity import PLACEHOLDER, _word_operands
+from hourglass.chain.contracts.builds import Build, builds_of
+from hourglass.chain.contracts.code_identity import PLACEHOLDER, _word_operands
 from hourglass.extensions.delivery.audit.genuine_feeds import STREAM_FEEDS, RuntimeTemplate
 
 

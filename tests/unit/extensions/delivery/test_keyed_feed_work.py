@@ -16,7 +16,7 @@ from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams import ProvenStreamValue
 from hourglass import Consumer, Context, Workflow, key_id, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GasAccount
 from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.common.keccak import keccak

@@ -14,7 +14,7 @@ from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S
 from hourglass.chain.calls import Call, Receipt
-from hourglass.chain.past_events import AllEvents
+from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments, DeliveryRefusal

@@ -17,8 +17,8 @@ from hourglass import Consumer, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import Remedy, TableFacts
 from hourglass.chain.calls import FeeQuote, Receipt
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.contracts.create2 import compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasTarget
 from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.tables.acceptance import TableId

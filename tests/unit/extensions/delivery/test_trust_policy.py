@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.workflow.identifiers import Address
 

@@ -11,11 +11,11 @@ import structlog
 from waiting import on_virtual_time
 
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
-from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.events.watcher import HeadAdvanced
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.port import NO_TRANSACTION, Block
-from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,

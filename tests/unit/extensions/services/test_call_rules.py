@@ -14,7 +14,7 @@ from unit.extensions.services.test_service_verdict import (
 )
 
 from hourglass import Call, Context, Workflow
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.services.facts import FeedFacts, Receiver
 from hourglass.extensions.services.health import ServiceEffect
 from hourglass.extensions.services.verdict import judge_service

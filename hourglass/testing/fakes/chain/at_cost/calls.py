@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from hourglass.chain.calls import CallContract, CheckPhaseTimeout
-from hourglass.chain.codec import load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.terms import MARGIN_GAS, Terms
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.at_cost.executions import Executions

@@ -1,0 +1,1 @@
+"""Clients and deployment helpers for the core contracts, Safes and timelocks."""

@@ -1,0 +1,88 @@
+"""Looks up accounts that start executions: their owners, whether a creator trusts them, and whether they paid."""
+
+from dataclasses import dataclass
+from typing import Protocol
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.starting_event import find_starting_event
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
+from hourglass.workflow.starting_event import StartingEvent
+
+
+class TrustedStarters(Protocol):
+    """A contract in which creators name the accounts that may start executions on their behalf."""
+
+    @property
+    def address(self) -> Address:
+        """The contract's address."""
+        ...
+
+    async def is_sponsored_starter(self, creator: Address, starter: Address) -> bool:
+        """Return True if the creator has authorized `starter` to start executions."""
+        ...
+
+
+class AccountOwners(Protocol):
+    """A factory of contract accounts that start executions for their owners."""
+
+    async def owner_of(self, account: Address) -> Address:
+        """Return the account's owner, or the account itself if this factory did not create it."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class EvmInitiators:
+    """Reads facts about execution initiators from the configured contracts. Every method may raise ChainError."""
+
+    chain: EvmChain
+    deliveries: TrustedStarters | None = None
+    schedules: AccountOwners | None = None
+
+    async def owner_of(self, account: Address) -> Address:
+        """Return a schedule's owner, or the account itself if it is not a schedule."""
+        return account if self.schedules is None else await self.schedules.owner_of(account)
+
+    async def is_trusted(self, creator: Address, account: Address) -> bool:
+        """Return True if the creator has authorized the account to start executions on the creator's behalf."""
+        return self.deliveries is not None and await self.deliveries.is_sponsored_starter(creator, account)
+
+    async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
+        """Return the account that triggered a schedule's execution for this event.
+
+        Returns the zero address if no account did. The same applies if the payload holds only the event's hash and the
+        event is not on the chain. Returns None if `schedule` is not an event schedule.
+        """
+        if event.is_by_hash:
+            found = await find_starting_event(self.chain, event)
+            if found is None:
+                return ZERO_ADDRESS
+            event, _ = found
+        log = event.transaction_hash, event.index, event.topics, event.data
+        try:
+            (starter, _) = await self.chain.isolated().view(
+                load_contract("EventSchedule"), schedule, "begun", log
+            )
+        except ChainError as error:
+            if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
+                return None
+            raise
+        return Address.parse(starter)
+
+    async def has_paid(self, execution_id: ExecutionId) -> bool:
+        """Return True if the execution paid a fee into the state machine's current fee vault."""
+        vault = await FeeVault.find(self.chain)
+        return vault is not None and await vault.escrow(execution_id) is not None
+
+    async def pays_for_deliveries(self, creator: Address) -> bool:
+        """Return True if the creator can still reimburse the gas for deliveries. This needs both credit and daily
+        allowance.
+        """
+        vault = await FeeVault.find(self.chain)
+        if vault is None or self.deliveries is None:
+            return False
+        allowance = await vault.allowance(creator, self.deliveries.address)
+        return allowance is not None and allowance.available > 0

@@ -1,0 +1,1 @@
+"""Encodes calls, and decodes what contracts and RPC endpoints return."""

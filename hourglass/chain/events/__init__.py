@@ -1,0 +1,1 @@
+"""Follows contracts' events through reorgs, and finds past events."""

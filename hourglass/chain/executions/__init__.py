@@ -1,0 +1,1 @@
+"""Reads and verifies the inputs, results and cause of an execution."""

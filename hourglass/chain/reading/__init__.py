@@ -1,0 +1,1 @@
+"""The RPC requests that read blocks, events and contract state."""

@@ -1,0 +1,220 @@
+"""Reads block headers and contract events."""
+
+import time
+from collections import deque
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
+
+from hourglass.chain.encoding import decoding
+from hourglass.chain.encoding.log_bloom import may_have_events
+from hourglass.chain.endpoints.lag import BlockDelayTracker
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
+from hourglass.chain.port import Block, ChainLog
+from hourglass.chain.reading.view_calls import ContractCalls
+from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter
+from hourglass.workflow.execution.events import MAX_REWIND_BLOCKS, LoggedEvent
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash
+
+T = TypeVar("T")
+LogDecoder = Callable[[list[Any]], tuple[T, ...]]
+"""A function that decodes the raw logs of one contract."""
+
+
+class FollowedEvents(NamedTuple):
+    """The events of all followed contracts in a block or block range."""
+
+    own: tuple[LoggedEvent, ...]
+    """The state machine's events."""
+    others: dict[Address, list[Any]]
+    """The undecoded logs of the other followed contracts, by address."""
+
+
+@dataclass
+class EventReader:
+    """Reads blocks and contract events. It covers one state machine, plus any other contracts that the node follows."""
+
+    calls: ContractCalls
+    _head_reads: CoalescedReads[None, Block] = field(
+        default_factory=partial(CoalescedReads, requires_fresh=True), init=False
+    )
+    """In-flight reads of the head block."""
+    late: BlockDelayTracker = field(default_factory=BlockDelayTracker, init=False)
+    """Tracks how late the endpoint reports new blocks."""
+    _blocks: CoalescedReads[BlockNumber, Block | None] = field(
+        default_factory=partial(CoalescedReads, requires_fresh=True), init=False
+    )
+    _events: CoalescedReads[tuple[Hashable, ...], FollowedEvents] = field(
+        default_factory=CoalescedReads, init=False
+    )
+    """In-flight event reads, keyed by the blocks and the number of followed contracts."""
+    _blooms_are_reliable: bool | None = field(default=None, init=False)
+    """True if the chain's Bloom filters have proved reliable, False if not, and None before the first event is seen."""
+    _ruled_out: deque[str] = field(default_factory=lambda: deque(maxlen=MAX_REWIND_BLOCKS), init=False)
+    """Numbers of recent blocks whose Bloom filter showed no relevant events. Their logs were not requested."""
+    _others: list[Address] = field(default_factory=list, init=False)
+    """Other followed contracts. Their events are read in the same request as the state machine's."""
+
+    async def head(self) -> Block:
+        """Return the endpoint's head block. Concurrent callers share one request."""
+        return await self._head_reads.read(None, self._read_head)
+
+    async def _read_head(self) -> Block:
+        newest = await self.calls.request_decoded(
+            decoding.decode_block, "eth_getBlockByNumber", "latest", False
+        )
+        self.late.record_head(newest, time.time())
+        return newest
+
+    async def block(self, number: BlockNumber) -> Block | None:
+        """Return the block with this number, or None if the endpoint lacks it. Concurrent callers share one request."""
+        return await self._blocks.read(number, partial(self._read_block, number))
+
+    async def _read_block(self, number: BlockNumber) -> Block | None:
+        found = await self.calls.request("eth_getBlockByNumber", hex(number), False)
+        return None if found is None else self.calls.decode(decoding.decode_block, found)
+
+    async def block_by_hash(self, block_hash: bytes) -> Block | None:
+        """Return the block with this hash, which may be orphaned, or None if the endpoint does not have it."""
+        found = await self.calls.request("eth_getBlockByHash", "0x" + block_hash.hex(), False)
+        return None if found is None else self.calls.decode(decoding.decode_block, found)
+
+    async def finalized_block_number(self) -> BlockNumber:
+        """Return the number of the latest finalized block."""
+        return (
+            await self.calls.request_decoded(
+                decoding.decode_block, "eth_getBlockByNumber", "finalized", False
+            )
+        ).number
+
+    async def start_block(self) -> BlockNumber:
+        """Return the block in which the state machine was initialized."""
+        (number,) = await self.calls.read("startBlock")
+        return BlockNumber(number)
+
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
+        """Return the state machine's events from block `first` to block `last`, in order."""
+        return (await self._followed_events_in_range(first, last)).own
+
+    async def execution_events(
+        self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
+    ) -> tuple[LoggedEvent, ...]:
+        """Return one execution's events in a block range, filtered by the execution ID in the first indexed field."""
+        block_filter = {
+            "fromBlock": hex(first),
+            "toBlock": hex(last),
+            "topics": [None, "0x" + execution_id.hex()],
+        }
+        return await self.logs(
+            {"address": str(self.calls.state_machine), **block_filter},
+            partial(decoding.decode_events, self.calls.machine),
+        )
+
+    async def events_in_block(self, block: Block) -> tuple[LoggedEvent, ...]:
+        """Return the state machine's events in the block with this exact hash (EIP-234)."""
+        return (await self._followed_events_in_block(block)).own
+
+    async def contract_events(
+        self, contract: Address, first: BlockNumber, last: BlockNumber, convert: LogDecoder[T]
+    ) -> tuple[T, ...]:
+        """Return another contract's events in a block range, decoded with `convert`."""
+        if contract not in self._others:
+            block_filter = {"address": str(contract), "fromBlock": hex(first), "toBlock": hex(last)}
+            return await self.logs(block_filter, convert)
+        found = await self._followed_events_in_range(first, last)
+        return self.calls.decode(convert, found.others.get(contract, []))
+
+    async def contract_events_in_block(
+        self, contract: Address, block: Block, convert: LogDecoder[T]
+    ) -> tuple[T, ...]:
+        """Return another contract's events in the block with this exact hash.
+
+        From then on the contract is followed, so its logs are read in the same requests as the state machine's.
+        """
+        if contract not in self._others:
+            self._others.append(contract)
+        found = await self._followed_events_in_block(block)
+        return self.calls.decode(convert, found.others.get(contract, []))
+
+    async def _followed_events_in_range(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
+        key = first, last, len(self._others)
+        return await self._events.read(key, partial(self._read_events_in_range, first, last))
+
+    async def _followed_events_in_block(self, block: Block) -> FollowedEvents:
+        return await self._events.read(
+            (block.hash, len(self._others)), partial(self._read_events_in_block, block)
+        )
+
+    async def _read_events_in_range(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
+        found = await self._request_logs({"fromBlock": hex(first), "toBlock": hex(last)})
+        return self.calls.decode(partial(self._check_blooms_and_decode, self._split_by_contract), found)
+
+    async def _request_logs(self, block_filter: dict[str, str]) -> Any:
+        followed = [str(self.calls.state_machine), *map(str, self._others)]
+        return await self.calls.request(
+            "eth_getLogs", {"address": followed if self._others else followed[0], **block_filter}
+        )
+
+    async def _read_events_in_block(self, block: Block) -> FollowedEvents:
+        followed = (self.calls.state_machine, *self._others)
+        may_have = any(may_have_events(block.log_bloom, address) for address in followed)
+        if self._blooms_are_reliable and block.log_bloom and not may_have:
+            self._ruled_out.append(hex(block.number))
+            return FollowedEvents((), {})
+        found = await self._request_logs({"blockHash": "0x" + block.hash.hex()})
+        if found and self._blooms_are_reliable is not False:
+            self._blooms_are_reliable = may_have
+        return self.calls.decode(self._split_by_contract, found)
+
+    def _split_by_contract(self, logs: list[Any]) -> FollowedEvents:
+        by_contract: dict[Address, list[Any]] = {}
+        for log in logs:
+            by_contract.setdefault(Address.parse(log["address"]), []).append(log)
+        own = by_contract.pop(self.calls.state_machine, [])
+        return FollowedEvents(decoding.decode_events(self.calls.machine, own), by_contract)
+
+    async def logs_matching(
+        self, emitter: Emitters | None, topics: TopicFilter, first: BlockNumber, last: BlockNumber
+    ) -> tuple[ChainLog, ...]:
+        """Return the matching logs in a block range, in order. An emitter or a topic of None matches any."""
+        query = {
+            **({} if emitter is None else {"address": _format_choice(emitter, str)}),
+            "fromBlock": hex(first),
+            "toBlock": hex(last),
+            "topics": [None if topic is None else _format_choice(topic, _to_hex) for topic in topics],
+        }
+        found = await self.calls.request_decoded(decoding.decode_chain_logs, "eth_getLogs", query)
+        # Endpoints disagree on whether a trailing null matches a log without that topic. Follow geth, where it does
+        # not.
+        return tuple(log for log in found if len(log.topics) >= len(topics))
+
+    async def transaction_logs(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
+        """Return all logs of a mined transaction in order, or an empty tuple if it is not mined."""
+        found = await self.calls.request("eth_getTransactionReceipt", "0x" + tx_hash.hex())
+        if found is None:
+            return ()
+        return self.calls.decode(lambda receipt: decoding.decode_chain_logs(receipt["logs"]), found)
+
+    async def logs(self, query: dict[str, Any], convert: LogDecoder[T]) -> tuple[T, ...]:
+        """Run an `eth_getLogs` query and decode the logs with `convert`."""
+        return await self.calls.request_decoded(
+            partial(self._check_blooms_and_decode, convert), "eth_getLogs", query
+        )
+
+    def _check_blooms_and_decode(self, convert: Callable[[list[Any]], T], logs: list[Any]) -> T:
+        """Decode logs, and use them to check the chain's Bloom filters.
+
+        If a log comes from a block whose Bloom filter showed no events, the reader stops using Bloom filters.
+        """
+        if self._ruled_out and any(log["blockNumber"] in self._ruled_out for log in logs):
+            self._blooms_are_reliable = False
+        return convert(logs)
+
+
+def _format_choice(wanted: bytes | tuple[bytes, ...], to_text: Callable[[bytes], str]) -> str | list[str]:
+    return list(map(to_text, wanted)) if isinstance(wanted, tuple) else to_text(wanted)
+
+
+def _to_hex(data: bytes) -> str:
+    return "0x" + data.hex()

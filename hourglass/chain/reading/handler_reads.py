@@ -1,0 +1,146 @@
+"""Makes the RPC requests that only handlers need: batched calls, accounts and transactions."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from math import inf
+from typing import Any
+
+from hourglass.chain.encoding import call_batches, decoding
+from hourglass.chain.encoding.call_batches import CallOutcome
+from hourglass.chain.encoding.view_batches import ViewCall
+from hourglass.chain.endpoints.provider_errors import is_missing_block_error
+from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
+from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
+from hourglass.chain.loop_time import loop_time
+from hourglass.chain.port import Block, ChainLog
+from hourglass.chain.reading.view_calls import (
+    ContractCalls,
+    block_hash_param,
+    parse_hex_bytes,
+    parse_hex_quantity,
+)
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.handler.chain_reads import SeenEvent, Transaction
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, TxHash
+
+LOW_GAS_MEMORY_S = 600
+"""How long batches ask for only `GAS_CAP` after the endpoint has failed on more."""
+
+
+@dataclass(slots=True)
+class HandlerReads:
+    """Implements the part of `ChainState` that nodes do not use themselves."""
+
+    calls: ContractCalls
+    _low_gas_until: float = -inf
+
+    async def call_batch(self, calls: Sequence[ViewCall], block: Block) -> list[CallOutcome | None]:
+        """Make the leading calls at exactly this block, as `ChainState.call_batch` describes."""
+        _, count = call_batches.encode_calls(calls)
+        if count == 0:
+            return [None]
+        calls = calls[:count]
+        # Most endpoints lower the gas to their cap, but some reject it. With different caps, the endpoints of a quorum
+        # also stop after different calls.
+        if loop_time() >= self._low_gas_until:
+            if outcomes := await self._try_batch(calls, MAX_SIMULATION_GAS, block):
+                return outcomes
+            if outcomes := await self._try_batch(calls, GAS_CAP, block):
+                self._low_gas_until = loop_time() + LOW_GAS_MEMORY_S
+                return outcomes
+        elif outcomes := await self._try_batch(calls, GAS_CAP, block):
+            return outcomes
+        # In an outage this plain call raises, and the caller retries the batch. Single calls would drain the creator's
+        # budget, so they are only for an endpoint that fails on a batch just after it has served a call.
+        await self.calls.call_at_block(call_batches.CONTROL_ADDRESS, b"", block)
+        return await self._try_batch(calls, GAS_CAP, block) or [None] * count
+
+    async def _try_batch(self, calls: Sequence[ViewCall], gas: int, block: Block) -> list[CallOutcome | None]:
+        """Return no outcomes if a request fails. A gateway may fail on one that is large or slow."""
+        try:
+            return await self._run_batch(calls, gas, block) or [None] * len(calls)
+        except RpcRefusedError as error:
+            if is_missing_block_error(str(error)):
+                raise self.calls.translate_error("eth_call", error) from error
+        except ChainError as error:
+            if error.reason not in (Reason.ENDPOINTS_DISAGREE, Reason.CHAIN_UNREACHABLE):
+                raise
+        except ValueError:
+            return [None] * len(calls)
+        return []
+
+    async def _run_batch(self, calls: Sequence[ViewCall], gas: int, block: Block) -> list[CallOutcome | None]:
+        # The control run comes first, because a call that burns all its gas costs least there.
+        encoded, _ = call_batches.encode_calls(calls)
+        control = call_batches.decode_records(len(calls), await self._run_as_control(encoded, gas, block))
+        if not (selected := call_batches.select_for_sender_run(calls, control)):
+            return [None] * len(control)
+        encoded, _ = call_batches.encode_calls([calls[at] for at in selected])
+        sender = call_batches.decode_records(len(selected), await self._run_as_sender(encoded, gas, block))
+        return call_batches.agreed_outcomes(control, selected, sender)
+
+    async def _run_as_sender(self, encoded: bytes, gas: int, block: Block) -> bytes:
+        call = {"to": str(ZERO_ADDRESS), "data": "0x" + encoded.hex(), "gas": hex(gas)}
+        return await self._call_with_code(call, block, ZERO_ADDRESS, call_batches.SENDER_PROGRAM)
+
+    async def _run_as_control(self, encoded: bytes, gas: int, block: Block) -> bytes:
+        call = {"data": "0x" + (call_batches.CONTROL_CREATION_CODE + encoded).hex(), "gas": hex(gas)}
+        try:
+            await self._call_with_code(
+                call, block, call_batches.CONTROL_ADDRESS, call_batches.CONTROL_PROGRAM
+            )
+        except RpcRefusedError as error:
+            if not error.is_revert:
+                raise
+            return error.data
+        return b""
+
+    async def _call_with_code(self, call: dict[str, str], block: Block, at: Address, code: bytes) -> bytes:
+        override = {str(at): {"code": "0x" + code.hex()}}
+        response = await isolated(self.calls.rpc).request("eth_call", call, block_hash_param(block), override)
+        return self.calls.decode(parse_hex_bytes, response)
+
+    async def code_at(self, account: Address, block: Block) -> bytes:
+        """Return the account's runtime code at exactly this block."""
+        at = block_hash_param(block)
+        return await self.calls.request_decoded(parse_hex_bytes, "eth_getCode", str(account), at)
+
+    async def nonce_at(self, account: Address, block: Block) -> int:
+        """Return the account's nonce at exactly this block."""
+        at = block_hash_param(block)
+        return await self.calls.request_decoded(
+            parse_hex_quantity, "eth_getTransactionCount", str(account), at
+        )
+
+    async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
+        """Return a transaction with the outcome from its receipt, or None if the endpoint lacks either."""
+        calls = replace(self.calls, rpc=isolated(self.calls.rpc))
+        found = await gather_or_cancel(
+            calls.request(method, "0x" + tx_hash.hex())
+            for method in ("eth_getTransactionByHash", "eth_getTransactionReceipt")
+        )
+        return None if None in found else self.calls.decode(_decode_transaction, found)
+
+
+def to_seen_event(log: ChainLog) -> SeenEvent:
+    """Convert a chain log to the event type that handlers receive."""
+    return SeenEvent(log.emitter, log.topics, log.data, log.block, log.log_index, log.tx_hash)
+
+
+def _decode_transaction(found: list[Any]) -> Transaction:
+    sent, receipt = found
+    return Transaction(
+        hash=parse_hex_bytes(receipt["transactionHash"]),
+        sender=Address.parse(receipt["from"]),
+        to=Address.parse(sent["to"]) if sent.get("to") else None,
+        value=parse_hex_quantity(sent["value"]),
+        data=parse_hex_bytes(sent["input"]),
+        block=BlockNumber(parse_hex_quantity(receipt["blockNumber"])),
+        block_hash=parse_hex_bytes(receipt["blockHash"]),
+        succeeded=parse_hex_quantity(receipt["status"]) == 1,
+        gas_used=parse_hex_quantity(receipt["gasUsed"]),
+        gas_price=parse_hex_quantity(receipt.get("effectiveGasPrice", "0x0")),
+        events=tuple(map(to_seen_event, decoding.decode_chain_logs(receipt["logs"]))),
+    )

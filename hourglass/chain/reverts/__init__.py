@@ -1,0 +1,1 @@
+"""Turns contracts' custom errors into reason codes and advice."""

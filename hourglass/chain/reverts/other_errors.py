@@ -1,0 +1,50 @@
+"""Decodes errors of contracts whose ABI is not bundled: EigenLayer's contracts and those of the user's project."""
+
+import json
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, Contract
+from hourglass.chain.reverts.eigenlayer_errors import SIGNATURES
+from hourglass.errors import ConfigError
+from hourglass.project.contract_addresses import PROJECT, project_folder
+from hourglass.project.foundry_output import foundry_output
+from hourglass.workflow.encoding.abi_signatures import FunctionSignature, parse_function_signature
+
+
+def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
+    """Decode revert data into an error name and fields. The name is empty if the error is unknown."""
+    for own in _project_contracts(Path.cwd()):
+        name, fields = own.decode_error(data)
+        if name:
+            return name, fields
+    known = _eigenlayer_errors().get(data[:SELECTOR_BYTES])
+    if known is None:
+        return "", ()
+    try:
+        return known.signature.partition("(")[0], known.decode_arguments(data)
+    except ValueError:
+        return known.signature.partition("(")[0], ()
+
+
+@cache
+def _eigenlayer_errors() -> dict[bytes, FunctionSignature]:
+    return {signature.selector: signature for signature in map(parse_function_signature, SIGNATURES)}
+
+
+@cache
+def _project_contracts(here: Path) -> tuple[Contract, ...]:
+    folder = project_folder(here)
+    if not (folder / PROJECT).is_file():
+        return ()
+    found = []
+    try:
+        for path in sorted(foundry_output(folder)[0].glob("**/*.sol/*.json")):
+            errors = [
+                entry for entry in json.loads(path.read_text("utf-8"))["abi"] if entry["type"] == "error"
+            ]
+            found += [Contract(errors, b"")] if errors else []
+    except (ConfigError, OSError, ValueError, LookupError, TypeError):
+        pass  # The caller then shows the raw revert data.
+    return tuple(found)
