@@ -5,16 +5,16 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from agent.call_chains import CallChains
-from agent.chain_reads import ChainReads
-from agent.checks import ChainSnapshot
-from agent.keyed_ticks import KeyedTicks, check_vector
-from agent.other_chains import OtherChains
 from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
-from agent.read_point import ReadPoint
+from agent.reading.call_chains import CallChains
+from agent.reading.chain_reads import ChainReads
+from agent.reading.other_chains import OtherChains
+from agent.reading.read_point import ReadPoint
 from agent.releases.port import NoReleases, Releases
-from agent.stream_values import (
+from agent.rules.checks import ChainSnapshot
+from agent.ticks.keyed_ticks import KeyedTicks, check_vector
+from agent.ticks.stream_values import (
     as_tick_observations,
     decode_stream_observations,
     encode_signed_value,

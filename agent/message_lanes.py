@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from typing import NamedTuple
 
-from agent.checks import ChainSnapshot, Rejection
+from agent.rules.checks import ChainSnapshot, Rejection
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId

@@ -21,23 +21,23 @@ from functools import partial
 import structlog
 from typing_extensions import TypedDict
 
-from agent.checks import AggregatorMessage, Identity
 from agent.config import AgentConfig
 from agent.duty import Duty
-from agent.expired_requests import is_expired
 from agent.journal.freshness import READ_EVERY_POLLS, check_journal_freshness, run_heartbeat
 from agent.message_lanes import Ticket, current_ticket
-from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
-from agent.proposal_conflicts import EquivocatingAggregator, ProposalConflicts
 from agent.releases.port import Releases
 from agent.releases.reporting import ReleaseRow, release_routes, release_rows
 from agent.reports import ReportSigner
+from agent.rules.checks import AggregatorMessage, Identity
+from agent.rules.expired_requests import is_expired
+from agent.rules.proposal_conflicts import EquivocatingAggregator, ProposalConflicts
 from agent.sandbox.quota import Quota
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import AgentStream
 from agent.self_check.other_agents import DuplicateAgentDetector
 from agent.slashing.notices import SlashingNotices
+from agent.telemetry.metrics import COMMON
 from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import Delivery, Listeners, MetadataProvider
 from hourglass.certificate.operator_table import CurveType

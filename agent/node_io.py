@@ -6,34 +6,34 @@ from functools import partial
 
 import structlog
 
-from agent.causes import CauseChecks
-from agent.checks import ChainSnapshot, Identity, Rejection, ReportSnapshot
-from agent.condition import ConditionMet, evaluate_condition
+from agent.conditions.condition import ConditionMet, evaluate_condition
+from agent.conditions.event_search import SearchCache
+from agent.conditions.remote_deliveries import DestinationChains, WatchedChains
 from agent.duty import Response
-from agent.event_search import SearchCache
 from agent.handlers import Handlers, Invocation
 from agent.journal.block_log import BlockLog
 from agent.message_lanes import MessageLanes, current_ticket
-from agent.metrics import AgentMetrics
-from agent.next_tick import next_tick
-from agent.other_chains import OtherChains
-from agent.proposal_conflicts import ProposalConflict, ProposalConflicts
-from agent.read_point import read_point_of
-from agent.refusal_log import RefusalLog
+from agent.reading.causes import CauseChecks
+from agent.reading.other_chains import OtherChains
+from agent.reading.read_point import read_point_of
+from agent.reading.report_reader import ReportReader
+from agent.reading.slot_reader import SlotReader
+from agent.reading.tick_reads import TickReads
 from agent.releases.port import ReleaseId
-from agent.remote_deliveries import DestinationChains, WatchedChains
-from agent.report_reader import ReportReader
+from agent.rules.checks import ChainSnapshot, Identity, Rejection, ReportSnapshot
+from agent.rules.proposal_conflicts import ProposalConflict, ProposalConflicts
 from agent.self_check.missed_phases import MissedPhases
 from agent.self_check.missed_ticks import MissedTicks
 from agent.self_check.outdated_peers import OutdatedPeers
 from agent.self_check.workers import WorkerCheck
 from agent.signer.port import OperatorSigner, SigningHistory
 from agent.signer.queue import SigningQueue
-from agent.slot_reader import SlotReader
-from agent.stream_values import StreamCount
-from agent.tick_reads import TickReads
-from agent.timed_steps import timed_step
-from agent.tracing import AgentSpans
+from agent.telemetry.metrics import AgentMetrics
+from agent.telemetry.refusal_log import RefusalLog
+from agent.telemetry.timed_steps import timed_step
+from agent.telemetry.tracing import AgentSpans
+from agent.ticks.next_tick import next_tick
+from agent.ticks.stream_values import StreamCount
 from agent.verification.pipeline import ExecutionOrigin, Message, VerifiedEvent, origin_of
 from agent.verification.signing import NodeSigning
 from hourglass.bls.signatures import default_backend

@@ -12,7 +12,7 @@ from typing import Protocol
 
 import structlog
 
-from agent.checks import Identity, Rejection, check_chain_and_contract
+from agent.rules.checks import Identity, Rejection, check_chain_and_contract
 from agent.signer.port import SigningHistory
 from agent.verification.pipeline import PipelineIO, verify
 from hourglass.certificate.slots import ObservationSlot

@@ -6,12 +6,12 @@ from typing import Any
 
 import samples
 
-from agent.checks import AggregatorMessage, ChainSnapshot, Identity, Rejection
-from agent.condition import ConditionMet
+from agent.conditions.condition import ConditionMet
 from agent.duty import Duty, Response
+from agent.rules.checks import AggregatorMessage, ChainSnapshot, Identity, Rejection
 from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
-from agent.stream_values import StreamCount
+from agent.ticks.stream_values import StreamCount
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.reasons import Reason

@@ -4,7 +4,7 @@ from typing import Any
 
 import samples
 
-from agent.checks import Identity
+from agent.rules.checks import Identity
 from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.certificate.slots import ObservationSlot, report_slot
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI

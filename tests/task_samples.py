@@ -5,7 +5,7 @@ from typing import Any
 
 import samples
 
-from agent.checks import ChainSnapshot, Identity
+from agent.rules.checks import ChainSnapshot, Identity
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.tasks.as_phase import (

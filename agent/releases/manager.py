@@ -7,8 +7,8 @@ from pathlib import Path
 
 import structlog
 
-from agent.other_chains import OtherChains
 from agent.performers.port import Performer
+from agent.reading.other_chains import OtherChains
 from agent.releases.acceptance import Listing
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.creator import CreatorReleases

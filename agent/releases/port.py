@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from agent.other_chains import OtherChains
 from agent.performers.port import Performer
+from agent.reading.other_chains import OtherChains
 from agent.sandbox.quota import Quota
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.chain.port import Chain

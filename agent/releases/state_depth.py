@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from agent.other_chains import OtherChains
+from agent.reading.other_chains import OtherChains
 from hourglass.chain.port import ChainState
 from hourglass.chain.reading.history_probes import keeps_state, pinned_read_age_s
 from hourglass.errors import HourglassError

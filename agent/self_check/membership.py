@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from agent.checks import Identity, Rejection, check_membership, reject_unless
+from agent.rules.checks import Identity, Rejection, check_membership, reject_unless
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state

@@ -11,7 +11,7 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from agent.checks import ChainSnapshot
+from agent.rules.checks import ChainSnapshot
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HourglassError

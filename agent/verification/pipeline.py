@@ -15,7 +15,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Generic, NamedTuple, Protocol, TypeVar, overload
 
-from agent.checks import (
+from agent.releases.port import ReleaseId
+from agent.rules.checks import (
     AggregatorMessage,
     ChainSnapshot,
     Identity,
@@ -28,14 +29,18 @@ from agent.checks import (
     check_tolerance,
     speculative_round,
 )
-from agent.releases.port import ReleaseId
-from agent.series_checks import (
+from agent.rules.series_checks import (
     build_tick_scope,
     check_series_proposal,
     check_tick_certificate,
 )
+from agent.rules.signing_times import (
+    check_inputs_time,
+    earliest_inputs_time,
+    earliest_slot_time,
+    is_dated_by_chain,
+)
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
-from agent.signing_times import check_inputs_time, earliest_inputs_time, earliest_slot_time, is_dated_by_chain
 from agent.verification.waits import next_tick_time, plan_result_deferral, plan_speculation_deferral
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable

@@ -5,14 +5,14 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from agent.checks import Rejection
 from agent.journal.freshness import HEARTBEAT_INTERVAL_S
-from agent.metrics import AgentMetrics
+from agent.rules.checks import Rejection
 from agent.signer.port import OperatorSigner
 from agent.signer.queue import SigningQueue
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
-from agent.timed_steps import timed_step
-from agent.tracing import AgentSpans
+from agent.telemetry.metrics import AgentMetrics
+from agent.telemetry.timed_steps import timed_step
+from agent.telemetry.tracing import AgentSpans
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from agent.checks import ChainSnapshot
+from agent.rules.checks import ChainSnapshot
+from agent.rules.signing_times import is_dated_by_chain
 from agent.signer.unsigned import Deferral
-from agent.signing_times import is_dated_by_chain
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.identifiers import ChainTime, Tick
 from hourglass.workflow.streams.alarms import is_alarm

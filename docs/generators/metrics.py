@@ -1,6 +1,6 @@
 """Generates the reference page for the nodes' Prometheus metrics and alerts."""
 
-from agent.metrics import METRICS as AGENT
+from agent.telemetry.metrics import METRICS as AGENT
 from generators.prose import NOTE, table
 from hourglass.extensions.registry import METRICS as AGGREGATOR
 from hourglass.monitoring.alerts.expressions import prometheus_duration

@@ -1,6 +1,6 @@
 """Generates the reference page of reason codes."""
 
-from agent.metrics import REFUSALS as AGENT
+from agent.telemetry.metrics import REFUSALS as AGENT
 from aggregator.metrics import REFUSALS as AGGREGATOR
 from generators.prose import NOTE
 from hourglass.reasons import Reason

@@ -9,16 +9,16 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Self
 
-from agent.checks import ChainSnapshot, Identity, Rejection
-from agent.condition import ConditionMet
+from agent.conditions.condition import ConditionMet
 from agent.duty import Duty, Response
 from agent.handlers import Handlers, Invocation
-from agent.proposal_conflicts import ProposalConflict
 from agent.releases.port import ReleaseId
-from agent.series_checks import build_tick_scope
+from agent.rules.checks import ChainSnapshot, Identity, Rejection
+from agent.rules.proposal_conflicts import ProposalConflict
+from agent.rules.series_checks import build_tick_scope
 from agent.signer.port import SigningHistory
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
-from agent.stream_values import StreamCount
+from agent.ticks.stream_values import StreamCount
 from agent.verification.pipeline import ExecutionOrigin, Message
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import COEFFICIENT_BYTES

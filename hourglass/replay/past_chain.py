@@ -6,11 +6,11 @@ Recordings do not include the state of other contracts, so the RPC endpoint must
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from agent.checks import Identity
-from agent.condition import ConditionMet, reconstruct_condition_met
+from agent.conditions.condition import ConditionMet, reconstruct_condition_met
 from agent.handlers import Handlers, Invocation
-from agent.other_chains import OtherChains
-from agent.read_point import ReadBlock, first_block_at_or_after, read_point_of
+from agent.reading.other_chains import OtherChains
+from agent.reading.read_point import ReadBlock, first_block_at_or_after, read_point_of
+from agent.rules.checks import Identity
 from hourglass.chain.executions.starting_event import find_starting_event, locate_starting_event
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError

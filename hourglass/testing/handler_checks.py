@@ -5,7 +5,7 @@ from typing import Any
 
 from agent.handlers import encode_stream_tick, require_max_size, require_value_size
 from agent.performers.python_worker import encode_result
-from agent.read_limits import ReadBudget
+from agent.reading.read_limits import ReadBudget
 from hourglass.certificate.slots import ContractKind
 from hourglass.testing.mock_chains import StubChains
 from hourglass.testing.stub_chain import StubChain

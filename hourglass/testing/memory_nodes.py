@@ -7,7 +7,7 @@ from typing import Protocol
 from agent import node as agent_node
 from agent.egress.egress import Egress
 from agent.node_io import Connections
-from agent.other_chains import OtherChains
+from agent.reading.other_chains import OtherChains
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
 from hourglass.certificate.digests import definition_hash

@@ -24,7 +24,7 @@ import aiohttp
 
 from agent import node as agent_node
 from agent.journal.sqlite import Journal
-from agent.other_chains import OtherChain, OtherChains
+from agent.reading.other_chains import OtherChain, OtherChains
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
 from hourglass.certificate.digests import approval_digest

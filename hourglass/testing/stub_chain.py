@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from agent.read_limits import (
+from agent.reading.read_limits import (
     ReadBudget,
     require_recent_events,
     require_recent_state,

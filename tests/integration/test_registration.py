@@ -5,7 +5,7 @@ from typing import Any
 
 from structlog.testing import capture_logs
 
-from agent.checks import Identity
+from agent.rules.checks import Identity
 from agent.self_check.membership import SetMembership
 from hourglass.certificate.certification import registered_key
 from hourglass.certificate.operator_table import CurveType

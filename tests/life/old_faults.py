@@ -4,7 +4,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from unittest.mock import AsyncMock, patch
 
-from agent.signing_times import earliest_slot_time
+from agent.rules.signing_times import earliest_slot_time
 from hourglass.certificate.table_rule import TableLimits
 from hourglass.operations.declared.split import split_funding
 from life.feed import Feed

@@ -8,9 +8,9 @@ SIGNER, STEPS, DUTY, CHECKS = (
     "agent/signer/signer.py",
     "agent/node_io.py",
     "agent/duty.py",
-    "agent/checks.py",
+    "agent/rules/checks.py",
 )
-SERIES = "agent/series_checks.py"
+SERIES = "agent/rules/series_checks.py"
 RESPONSES, CERTIFIER, SESSION, DRIVER = (
     "aggregator/attempt/responses.py",
     "aggregator/attempt/certifier.py",
@@ -81,7 +81,7 @@ BYZANTINE = (
     Mutant(
         "only aggregators check who started a stream",
         "one request makes operators work a third party's stream",
-        "agent/causes.py",
+        "agent/reading/causes.py",
         "            if started_by_creator or not origin.is_stream:",
         "            if True:",
         symptom="did not authorize the stream's starter",
@@ -445,7 +445,7 @@ MUTANTS = (
     Mutant(
         "a result is reported before it is final",
         "an operator signs for a destination chain what a reorg may remove",
-        "agent/report_reader.py",
+        "agent/reading/report_reader.py",
         "        if required or self.confirmations:",
         "        if self.confirmations:",
         test="tests/unit/agent/test_reports.py::test_a_report_waits_until_its_result_is_final",

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from agent.checks import AggregatorMessage, Rejection
 from agent.node_io import NodeIO
+from agent.rules.checks import AggregatorMessage, Rejection
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.devtools.simulator import network as world
 from hourglass.devtools.simulator.network import SimulatedNetwork, derive_account

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.stream_snapshots import REFRESH_S
+from agent.reading.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
 from hourglass.devtools.bench import stream_distance as steps
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network

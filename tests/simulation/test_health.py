@@ -15,8 +15,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from simulation.injected.stage import is_ready
 from waiting import TIMEOUT_S, eventually
 
-from agent.metrics import METRICS as AGENT_METRICS
 from agent.node import AgentNode
+from agent.telemetry.metrics import METRICS as AGENT_METRICS
 from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass import Context, Workflow
 from hourglass.extensions.registry import METRICS as AGGREGATOR_METRICS

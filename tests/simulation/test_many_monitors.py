@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 from simulation.keeper_network import CONSUMER, POOL, Run, keeper, simulate
 
-from agent.stream_snapshots import REFRESH_S
+from agent.reading.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.devtools.bench import monitor_requests

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from simulation.seeds import last_good_first
 
-from agent.causes import CauseChecks
-from agent.checks import ChainSnapshot
+from agent.reading.causes import CauseChecks
+from agent.rules.checks import ChainSnapshot
 from hourglass.certificate.slots import ContractKind
 from hourglass.devtools.simulator import workloads
 from hourglass.devtools.simulator.adversary import aggregator

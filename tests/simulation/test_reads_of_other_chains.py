@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from waiting import on_virtual_time
 
-from agent.read_limits import MAX_READS
+from agent.reading.read_limits import MAX_READS
 from hourglass import ChainReadError, Context, Workflow, median
 from hourglass.errors import DefinitionError
 from hourglass.reasons import Reason

@@ -8,8 +8,8 @@ import pytest
 import samples
 from waiting import eventually, on_virtual_time
 
-from agent.expired_requests import EXPIRED_S, is_expired
-from agent.slot_reader import SlotReader
+from agent.reading.slot_reader import SlotReader
+from agent.rules.expired_requests import EXPIRED_S, is_expired
 from hourglass import Context, Workflow
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import memory_network
@@ -27,7 +27,7 @@ async def answer(ctx: Context) -> int:
 async def test_returning_agent_reads_nothing_for_expired_requests_and_signs_open_phases(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("agent.expired_requests.EXPIRED_S", 0.5)
+    monkeypatch.setattr("agent.rules.expired_requests.EXPIRED_S", 0.5)
     read, reads = SlotReader.read, Counter[tuple[int, bytes]]()
 
     async def counting(reader: SlotReader, slot: Any, *arguments: Any, **options: Any) -> Any:

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from agent import node as agent_node
-from agent.checks import Rejection
 from agent.node import AgentNode
+from agent.rules.checks import Rejection
 from agent.verification.signing import NodeSigning
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import pytest
 
 from agent import handlers
-from agent.proposal_conflicts import SignedProposal
+from agent.rules.proposal_conflicts import SignedProposal
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import SeedResult, run_scenario, run_tick_races

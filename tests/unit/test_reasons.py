@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.metrics import REFUSALS as AGENT_REFUSALS
+from agent.telemetry.metrics import REFUSALS as AGENT_REFUSALS
 from aggregator.metrics import REFUSALS as AGGREGATOR_REFUSALS
 from hourglass.errors import DefinitionError, HourglassError
 from hourglass.monitoring.metrics import Metric, count_by_reason

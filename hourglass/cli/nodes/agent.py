@@ -6,18 +6,18 @@ from pathlib import Path
 import typer
 
 from agent.bus_identity import resolve_bus_config
+from agent.conditions.remote_deliveries import WatchedChains
 from agent.config import AgentConfig
 from agent.handlers import Handlers
 from agent.journal.block_log import BlockLog, block_log_of
 from agent.node import AgentNode, configured_operator_sets
 from agent.node import run as run_agent
 from agent.node_io import Connections
-from agent.other_endpoints import connect_other_chains
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
+from agent.reading.other_endpoints import connect_other_chains
 from agent.releases.local_waiver import find_local_waiver
 from agent.releases.opening import follow_releases
-from agent.remote_deliveries import WatchedChains
 from agent.self_check.watch import run_self_checks
 from agent.self_check.workers import WorkerCheck
 from agent.signer.opening import open_signer

@@ -13,8 +13,8 @@ from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from agent.chain_reads import ChainReads
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.chain_reads import ChainReads
+from agent.reading.read_point import ReadBlock, ReadPoint
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.bls.signatures import default_backend, sign

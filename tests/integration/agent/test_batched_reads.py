@@ -17,15 +17,15 @@ from shared_chain import SharedChain
 from system_tools import unavailable
 from waiting import TIMEOUT_S
 
-from agent.chain_reads import ChainReads
 from agent.host.chain_budget import BudgetedRpc, ChainBudget
 from agent.host.client import Host, HostedRpc
 from agent.host.messages import HostSettings
 from agent.performers.port import PerformerCall
 from agent.performers.probe import probe_sandbox
 from agent.performers.python import PythonPerformer
-from agent.read_limits import MAX_CALLS
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.chain_reads import ChainReads
+from agent.reading.read_limits import MAX_CALLS
+from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.sandbox.confinement import Confinement
 from agent.sandbox.quota import Quota
 from hourglass import Call, ChainReader, ChainReadError, ContractError
@@ -228,7 +228,7 @@ async def test_call_that_halts_with_its_full_gas_is_a_contract_error(shared_chai
 async def test_call_that_exhausts_an_endpoints_lower_cap_is_no_contract_error(
     shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch, gas_cap: int
 ) -> None:
-    monkeypatch.setattr("agent.chain_reads.RETRY_TIMEOUT_S", 0)
+    monkeypatch.setattr("agent.reading.chain_reads.RETRY_TIMEOUT_S", 0)
     async with deployed(shared_chain, HALTING["burns its gas"]) as (chain, (burner,)):
         reads, call = await reader(chain, provider := Provider(chain.rpc)), Call(burner, b"")
         assert await outcome(reads, call) == REVERTED
@@ -281,7 +281,7 @@ async def test_batch_is_retried_after_an_outage(
                 raise failure
             return await super().request(method, *parameters)
 
-    monkeypatch.setattr("agent.chain_reads.RETRY_INTERVAL_S", 0)
+    monkeypatch.setattr("agent.reading.chain_reads.RETRY_INTERVAL_S", 0)
     async with deployed(shared_chain, POSITIONS) as (chain, (pool,)):
         batched = await reader(chain, BudgetedRpc(provider := Interrupted(chain.rpc), ChainBudget(100), 10))
         assert await asyncio.gather(*map(batched.read, [Call(pool, bytes(32))] * 50)) == [bytes(32)] * 50
@@ -342,7 +342,7 @@ async def test_batched_calls_equal_single_calls_on_go_ethereum(tmp_path: Path) -
 async def test_quorum_of_endpoints_checks_a_batch_despite_different_gas_caps(
     shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.chain_reads.RETRY_TIMEOUT_S", 0)
+    monkeypatch.setattr("agent.reading.chain_reads.RETRY_TIMEOUT_S", 0)
     async with deployed(shared_chain, POSITIONS) as (chain, (pool,)), AsyncExitStack() as stack:
         honest, other = [await stack.enter_async_context(faulty_endpoint(chain.rpc.url)) for _ in range(2)]
         config = ConnectionConfig(

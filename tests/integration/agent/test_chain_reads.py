@@ -12,10 +12,10 @@ from pacing import skip_time
 from shared_chain import SharedChain
 from waiting import TIMEOUT_S
 
-from agent.chain_reads import ChainReads
-from agent.read_limits import MAX_READS
-from agent.read_point import ReadBlock, ReadPoint
-from agent.view_conditions import NEVER, ViewCalls
+from agent.conditions.view_conditions import NEVER, ViewCalls
+from agent.reading.chain_reads import ChainReads
+from agent.reading.read_limits import MAX_READS
+from agent.reading.read_point import ReadBlock, ReadPoint
 from hourglass import any_of, at_block, call_returns_true
 from hourglass.chain.calls import SetPaused
 from hourglass.chain.client import EvmChain
@@ -151,7 +151,7 @@ async def test_reads_have_limits(reading) -> None:
 async def test_an_endpoint_that_goes_on_refusing_is_named_before_the_handler_s_time_is_over(
     reading, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.chain_reads.RETRY_TIMEOUT_S", 0.6)
+    monkeypatch.setattr("agent.reading.chain_reads.RETRY_TIMEOUT_S", 0.6)
     async with reading() as (world, endpoint, at):
         chain = at(await now(world), timeout_s=3_600.0)
         await chain.balance(world.admin.address)

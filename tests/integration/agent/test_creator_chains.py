@@ -17,9 +17,7 @@ import samples
 from aiohttp import web
 from waiting import TIMEOUT_S
 
-from agent.chain_reads import MAX_CONCURRENT_READS, ChainReads
-from agent.checks import ChainSnapshot, Identity
-from agent.condition import ConditionMet
+from agent.conditions.condition import ConditionMet
 from agent.host.chain_budget import (
     MAX_CONCURRENT_REQUESTS,
     MAX_RESPONSE_BYTES,
@@ -31,10 +29,12 @@ from agent.host.client import Host, HostedRpc
 from agent.host.messages import HostSettings, decode_error, encode_error
 from agent.node_io import Connections, NodeIO
 from agent.performers.python_process import start_process
-from agent.read_limits import MAX_BYTES
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.chain_reads import MAX_CONCURRENT_READS, ChainReads
+from agent.reading.read_limits import MAX_BYTES
+from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases.port import ReleaseId
 from agent.releases.state import CreatorState
+from agent.rules.checks import ChainSnapshot, Identity
 from agent.verification.pipeline import ExecutionOrigin
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.client import EvmChain

@@ -31,7 +31,6 @@ from performer_work import phase, task
 from structlog.testing import capture_logs
 from waiting import TIMEOUT_S, eventually
 
-from agent.checks import ChainSnapshot, Rejection
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress, LocalEgress
 from agent.egress.gateway import Gateway
@@ -42,6 +41,7 @@ from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
 from agent.releases.port import ReleaseId
 from agent.releases.runtime import ConfinedRuntime
+from agent.rules.checks import ChainSnapshot, Rejection
 from agent.sandbox.confinement import Confinement
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass import HttpRefusedError

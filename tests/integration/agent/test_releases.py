@@ -32,13 +32,11 @@ from structlog.testing import capture_logs
 from waiting import TIMEOUT_S, eventually
 from wheel_samples import locked, write_wheel
 
-from agent.call_chains import CallChains
-from agent.chain_reads import ChainReads
-from agent.checks import Rejection
 from agent.host.client import Host
 from agent.host.supervisor import Supervisor
-from agent.metrics import UNAPPLIED_SETTINGS, release_families, sandbox_families
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.call_chains import CallChains
+from agent.reading.chain_reads import ChainReads
+from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import following, installer, policy, reporting
 from agent.releases.config import ReleasesConfig
 from agent.releases.folder import RESERVED_REJECTIONS, CreatorFolder
@@ -47,9 +45,11 @@ from agent.releases.manager import ReleaseManager
 from agent.releases.policy import Decision
 from agent.releases.port import ReleaseId
 from agent.releases.runtime import ConfinedRuntime, ConfinedRuntimes
+from agent.rules.checks import Rejection
 from agent.sandbox import confinement
 from agent.sandbox.quota import Quota
 from agent.sandbox.shared_slots import SharedSlots
+from agent.telemetry.metrics import UNAPPLIED_SETTINGS, release_families, sandbox_families
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.client import EvmChain

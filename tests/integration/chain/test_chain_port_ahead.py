@@ -3,7 +3,7 @@
 import pytest
 from shared_chain import SharedChain, evm
 
-from agent.slot_reader import SlotReader
+from agent.reading.slot_reader import SlotReader
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import SubmitPhaseResult

@@ -12,7 +12,7 @@ from faulty_endpoint import faulty_endpoint
 from shared_chain import SharedChain, evm
 from transported_tables import SET, Member, Transported, keys, operator
 
-from agent.checks import Identity
+from agent.rules.checks import Identity
 from agent.self_check.membership import SetMembership
 from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, CoreContracts

@@ -9,10 +9,10 @@ import pytest
 import samples
 from eth_hash.auto import keccak
 
-from agent.checks import ChainSnapshot, Identity, Rejection
-from agent.condition import ConditionMet, evaluate_condition
-from agent.event_search import SearchCache
+from agent.conditions.condition import ConditionMet, evaluate_condition
+from agent.conditions.event_search import SearchCache
 from agent.handlers import Handlers, Invocation
+from agent.rules.checks import ChainSnapshot, Identity, Rejection
 from hourglass.chain.port import ChainLog
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason

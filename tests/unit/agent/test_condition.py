@@ -11,12 +11,12 @@ import pytest
 import samples
 from eth_hash.auto import keccak
 
-from agent.checks import ChainSnapshot, Identity, Rejection
-from agent.condition import ConditionMet, evaluate_condition
-from agent.event_search import SearchCache
+from agent.conditions.condition import ConditionMet, evaluate_condition
+from agent.conditions.event_search import SearchCache
+from agent.conditions.remote_deliveries import WatchedChains
 from agent.handlers import Handlers, Invocation
 from agent.performers.port import PerformerCall
-from agent.remote_deliveries import WatchedChains
+from agent.rules.checks import ChainSnapshot, Identity, Rejection
 from hourglass import contract_approval
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import sign_digest

@@ -7,9 +7,9 @@ import pytest
 import samples
 from duty_driver import ME, WAITS, Operator
 
-from agent.checks import ChainSnapshot, Rejection
-from agent.condition import ConditionMet
-from agent.read_point import ReadBlock
+from agent.conditions.condition import ConditionMet
+from agent.reading.read_point import ReadBlock
+from agent.rules.checks import ChainSnapshot, Rejection
 from agent.signer.port import SigningHistory
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation

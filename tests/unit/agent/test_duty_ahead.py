@@ -7,9 +7,9 @@ import pytest
 import samples
 from duty_driver import ME, Operator
 
-from agent.checks import ChainSnapshot, Rejection
-from agent.condition import ConditionMet
+from agent.conditions.condition import ConditionMet
 from agent.releases.port import ReleaseId
+from agent.rules.checks import ChainSnapshot, Rejection
 from agent.signer.port import SigningHistory
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation

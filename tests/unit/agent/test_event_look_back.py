@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import pytest
 
-from agent.chain_reads import ChainReads
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.chain_reads import ChainReads
+from agent.reading.read_point import ReadBlock, ReadPoint
 from hourglass.chain.loop_time import loop_time
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
 from hourglass.testing.paced_chain import PacedChain

@@ -18,11 +18,11 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from waiting import on_virtual_time
 
 from agent import node as agent_node
-from agent.checks import ChainSnapshot, Rejection
 from agent.duty import Duty
 from agent.handlers import Handlers
 from agent.journal.sqlite import Journal
 from agent.node_io import Connections
+from agent.rules.checks import ChainSnapshot, Rejection
 from agent.signer.signer import Signer
 from hourglass.certificate.slots import Slot
 from hourglass.certificate.ticks import CertifiedTick

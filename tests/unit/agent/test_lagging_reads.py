@@ -6,8 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from agent.chain_reads import ChainReads
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.chain_reads import ChainReads
+from agent.reading.read_point import ReadBlock, ReadPoint
 from hourglass import ChainReadError, Transaction
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block

@@ -12,7 +12,6 @@ import samples
 from duty_driver import ME
 
 from agent import message_lanes
-from agent.checks import AggregatorMessage, ChainSnapshot, Rejection
 from agent.message_lanes import (
     LIMITS,
     MAX_INTAKE,
@@ -25,9 +24,10 @@ from agent.message_lanes import (
 )
 from agent.node import AgentNode
 from agent.node_io import Connections, NodeIO
+from agent.reading.slot_reader import SlotReader
 from agent.releases.config import CreatorConfig
 from agent.releases.port import ReleaseId
-from agent.slot_reader import SlotReader
+from agent.rules.checks import AggregatorMessage, ChainSnapshot, Rejection
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
@@ -84,7 +84,7 @@ class Agent:
         monkeypatch.setattr(NodeIO, "run_handler", run_code)
         monkeypatch.setattr(NodeIO, "publish", publish)
         monkeypatch.setattr(
-            "agent.refusal_log.log", SimpleNamespace(info=ignore, warning=ignore, debug=ignore)
+            "agent.telemetry.refusal_log.log", SimpleNamespace(info=ignore, warning=ignore, debug=ignore)
         )
 
     async def step(self, name: str, slot: Any) -> None:

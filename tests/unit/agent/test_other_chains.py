@@ -14,17 +14,17 @@ from aiohttp.test_utils import TestServer
 from release_samples import release, source
 from waiting import on_virtual_time
 
-from agent.call_chains import CallChains
-from agent.chain_reads import ChainReads
 from agent.duty import UNPUBLISHED_REASONS
 from agent.host.chain_budget import open_budgeted_rpc
-from agent.other_chains import MAX_HEAD_AGE_S, OtherChain
-from agent.other_endpoints import connect_other_chains, other_chain
 from agent.performers.python import PythonPerformer
 from agent.performers.python_calls import MAX_CONCURRENT_CALLS, CallServer
 from agent.performers.python_messages import Call
-from agent.read_limits import MAX_READS
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.call_chains import CallChains
+from agent.reading.chain_reads import ChainReads
+from agent.reading.other_chains import MAX_HEAD_AGE_S, OtherChain
+from agent.reading.other_endpoints import connect_other_chains, other_chain
+from agent.reading.read_limits import MAX_READS
+from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import policy
 from agent.sandbox.confinement import Confinement
 from agent.sandbox.quota import Quota
@@ -150,7 +150,7 @@ async def test_source_block_must_be_confirmed_before_it_selects_another_chains_b
 
 
 async def test_refusal_for_an_endpoint_of_another_chain_is_published(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.chain_reads.RETRY_TIMEOUT_S", 0)
+    monkeypatch.setattr("agent.reading.chain_reads.RETRY_TIMEOUT_S", 0)
     state = AsyncMock()
     state.head.side_effect = ChainError(Reason.WRONG_CHAIN, "The endpoint is chain 1, not 10.")
     with pytest.raises(ChainReadError) as raised:

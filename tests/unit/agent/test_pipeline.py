@@ -10,7 +10,7 @@ import samples
 import task_samples
 from duty_driver import ME, Operator
 
-from agent.checks import ChainSnapshot, Rejection, ReportSnapshot
+from agent.rules.checks import ChainSnapshot, Rejection, ReportSnapshot
 from agent.verification.pipeline import SigningPermit, verify
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.aggregator_order import round_leader

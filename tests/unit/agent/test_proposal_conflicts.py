@@ -5,7 +5,12 @@ from dataclasses import replace
 import pytest
 import samples
 
-from agent.proposal_conflicts import MAX_CONFLICT_AGE_S, ProposalConflict, ProposalConflicts, SignedProposal
+from agent.rules.proposal_conflicts import (
+    MAX_CONFLICT_AGE_S,
+    ProposalConflict,
+    ProposalConflicts,
+    SignedProposal,
+)
 from hourglass.workflow.identifiers import InputsHash, Round, Tick
 from hourglass.workflow.streams.series import TickSchedule
 from hourglass.workflow.streams.tick_clock import LEAD_S

@@ -6,8 +6,8 @@ import pytest
 import samples
 
 from agent import duty
-from agent.checks import ChainSnapshot, Identity, Rejection
 from agent.releases.port import ReleaseId
+from agent.rules.checks import ChainSnapshot, Identity, Rejection
 from agent.signer.port import SigningHistory
 from agent.verification.pipeline import SigningPermit
 from hourglass.reasons import Reason

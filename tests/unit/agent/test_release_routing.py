@@ -7,9 +7,9 @@ from typing import Any, cast
 import pytest
 import samples
 
-from agent.checks import ChainSnapshot
 from agent.handlers import Handlers, Invocation
 from agent.releases.port import NoReleases, ReleaseId
+from agent.rules.checks import ChainSnapshot
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 

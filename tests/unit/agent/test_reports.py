@@ -8,9 +8,9 @@ import pytest
 import report_samples
 import samples
 
-from agent.checks import Identity, Rejection
-from agent.report_reader import ReportReader
+from agent.reading.report_reader import ReportReader
 from agent.reports import ReportSigner
+from agent.rules.checks import Identity, Rejection
 from agent.signer.port import SigningHistory
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import samples
 
-from agent.checks import Rejection
+from agent.rules.checks import Rejection
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_phases import MissedPhases
 from hourglass.errors import HourglassError

@@ -7,12 +7,12 @@ import pytest
 import samples
 from duty_driver import ME, WAITS, Answering, Operator
 
-from agent.checks import ChainSnapshot, Rejection
-from agent.next_tick import next_tick
-from agent.proposal_conflicts import SignedProposal
 from agent.releases.port import ReleaseId
-from agent.series_checks import check_series_proposal
+from agent.rules.checks import ChainSnapshot, Rejection
+from agent.rules.proposal_conflicts import SignedProposal
+from agent.rules.series_checks import check_series_proposal
 from agent.signer.port import SigningHistory
+from agent.ticks.next_tick import next_tick
 from hourglass.certificate.digests import SignedObservation, observation_digest, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.ticks import CertifiedTick

@@ -15,21 +15,21 @@ from duty_driver import Operator
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from agent.checks import ChainSnapshot, Rejection
-from agent.condition import ConditionMet, evaluate_condition
-from agent.event_search import SearchCache
+from agent.conditions.condition import ConditionMet, evaluate_condition
+from agent.conditions.event_search import SearchCache
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.local_time import read_uptime
 from agent.journal.port import SlotJournal
 from agent.journal.pruning import DAY_S, plan_pruning
 from agent.journal.sqlite import Journal
+from agent.rules.checks import ChainSnapshot, Rejection
+from agent.rules.signing_times import may_speculate_without_alarm
 from agent.signer import wire
 from agent.signer.client import RemoteSigner
 from agent.signer.queue import SigningQueue
 from agent.signer.server import SigningService
 from agent.signer.signer import Signer
 from agent.signer.unsigned import Deferral
-from agent.signing_times import may_speculate_without_alarm
 from agent.verification.pipeline import _unsigned_result
 from agent.verification.signing import RECHECK_S, NodeSigning
 from hourglass.certificate.digests import inputs_hash

@@ -8,9 +8,9 @@ from unittest.mock import AsyncMock, Mock
 
 import samples
 
-from agent.checks import Identity, check_confirmations
-from agent.slot_reader import SlotReader
-from agent.stream_snapshots import CAUSE_REFRESH_S, MAX_AGE_S, REFRESH_S, UNFINALIZED_S
+from agent.reading.slot_reader import SlotReader
+from agent.reading.stream_snapshots import CAUSE_REFRESH_S, MAX_AGE_S, REFRESH_S, UNFINALIZED_S
+from agent.rules.checks import Identity, check_confirmations
 from agent.verification.waits import plan_speculation_deferral
 from hourglass.chain.port import PhaseView
 from hourglass.testing.virtual_time import run_simulated

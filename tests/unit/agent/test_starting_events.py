@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 
-from agent.starting_event_checks import StartingEventChecks
+from agent.rules.starting_event_checks import StartingEventChecks
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError

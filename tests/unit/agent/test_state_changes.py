@@ -11,8 +11,8 @@ from unittest.mock import AsyncMock
 import pytest
 import samples
 
-from agent.slot_reader import SlotReader
-from agent.state_changes import MACHINE, TIMEOUT_S
+from agent.reading.slot_reader import SlotReader
+from agent.reading.state_changes import MACHINE, TIMEOUT_S
 from hourglass.chain.port import Block, ChainLog, PhaseView
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.errors import ChainError

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.stream_values import StreamCount
+from agent.ticks.stream_values import StreamCount
 from hourglass.workflow.identifiers import Tick
 
 

@@ -7,9 +7,13 @@ import pytest
 import samples
 from duty_driver import Operator
 
-from agent.checks import ChainSnapshot
-from agent.keyed_ticks import KeyedTicks
-from agent.stream_values import decode_stream_observations, encode_stream_observation, value_count_after_tick
+from agent.rules.checks import ChainSnapshot
+from agent.ticks.keyed_ticks import KeyedTicks
+from agent.ticks.stream_values import (
+    decode_stream_observations,
+    encode_stream_observation,
+    value_count_after_tick,
+)
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason

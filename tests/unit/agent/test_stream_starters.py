@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import pytest
 
-from agent.causes import CauseChecks
-from agent.checks import Rejection
+from agent.reading.causes import CauseChecks
+from agent.rules.checks import Rejection
 from agent.verification.pipeline import ExecutionOrigin
 from hourglass.certificate.slots import ContractKind
 from hourglass.reasons import Reason

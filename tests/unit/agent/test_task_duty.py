@@ -9,8 +9,8 @@ import samples
 import task_samples
 from duty_driver import Operator
 
-from agent.checks import Identity
 from agent.journal.sqlite import Journal
+from agent.rules.checks import Identity
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation
 from hourglass.bls.curve import G1Point

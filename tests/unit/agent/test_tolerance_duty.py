@@ -6,7 +6,7 @@ import pytest
 import samples
 from duty_driver import WAITS, Operator
 
-from agent.checks import ChainSnapshot
+from agent.rules.checks import ChainSnapshot
 from agent.signer.port import SigningHistory
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding.value_codecs import INT

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 import samples
 
-from agent.checks import Rejection
-from agent.condition import evaluate_condition
-from agent.event_search import SearchCache
+from agent.conditions.condition import evaluate_condition
+from agent.conditions.event_search import SearchCache
 from agent.handlers import Invocation
+from agent.rules.checks import Rejection
 from hourglass import (
     Address,
     Condition,

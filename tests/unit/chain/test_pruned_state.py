@@ -15,11 +15,11 @@ from nats.aio.client import ServerVersion
 from unit.chain.test_table_copies import aggregator
 from waiting import on_virtual_time
 
-from agent.call_chains import CallChains
-from agent.chain_reads import ChainReads
 from agent.host.chain_budget import open_budgeted_rpc
-from agent.other_chains import OtherChain
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.call_chains import CallChains
+from agent.reading.chain_reads import ChainReads
+from agent.reading.other_chains import OtherChain
+from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases.state_depth import StateDepths
 from hourglass.avs.endpoint_needs import EndpointNeeds
 from hourglass.avs.roles import Role

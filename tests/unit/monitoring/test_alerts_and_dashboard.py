@@ -11,7 +11,7 @@ import pytest
 import yaml
 from system_tools import PROMTOOL, require
 
-from agent.metrics import METRICS as AGENT_METRICS
+from agent.telemetry.metrics import METRICS as AGENT_METRICS
 from hourglass.extensions.registry import METRICS as AGGREGATOR_METRICS
 from hourglass.monitoring.metrics import Metric, MetricType
 from hourglass.reasons import Reason

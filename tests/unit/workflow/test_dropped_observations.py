@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 import hourglass
 from agent.performers import python_worker
 from agent.performers.reducing import BUILTIN_REDUCERS, apply_builtin_reducer
-from agent.stream_values import as_tick_observations, decode_stream_observations
+from agent.ticks.stream_values import as_tick_observations, decode_stream_observations
 from hourglass import (
     Context,
     Reducer,

@@ -11,7 +11,7 @@ from released_schedules import SECOND as SECOND_VERSION
 from released_schedules import deployed_beside
 from shared_chain import SharedChain
 
-from agent.starting_event_checks import StartingEventChecks
+from agent.rules.starting_event_checks import StartingEventChecks
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import Build

@@ -8,7 +8,7 @@ import pytest
 from event_schedules import due_occurrences, event_schedules
 from shared_chain import SharedChain
 
-from agent.starting_event_checks import StartingEventChecks
+from agent.rules.starting_event_checks import StartingEventChecks
 from hourglass import Context, Workflow, at_time
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, CallContract, CheckPhaseTimeout, Receipt

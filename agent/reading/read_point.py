@@ -8,8 +8,8 @@ trigger that it waited for.
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from agent.checks import ChainSnapshot
-from agent.signing_times import DatedPart
+from agent.rules.checks import ChainSnapshot
+from agent.rules.signing_times import DatedPart
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges

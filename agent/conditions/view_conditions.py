@@ -8,7 +8,7 @@ condition.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from agent.chain_reads import STATE_RETENTION_BLOCKS
+from agent.reading.chain_reads import STATE_RETENTION_BLOCKS
 from hourglass.chain.block_time import require_block
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, RevertedError

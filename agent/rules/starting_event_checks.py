@@ -10,7 +10,7 @@ topics for its origin and its policy. Operators accept only the form that the sc
 from dataclasses import dataclass, field
 from functools import partial
 
-from agent.checks import Rejection
+from agent.rules.checks import Rejection
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
 from hourglass.chain.port import Block, Chain, ExecutionView

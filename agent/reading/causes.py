@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
-from agent.checks import Rejection
-from agent.starting_event_checks import StartingEventChecks
+from agent.rules.checks import Rejection
+from agent.rules.starting_event_checks import StartingEventChecks
 from agent.verification.pipeline import ExecutionOrigin, VerifiedEvent
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.endpoints.shared_reads import CoalescedReads

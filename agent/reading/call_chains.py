@@ -1,11 +1,11 @@
-"""Serves one handler call's reads of other chains, at the blocks that `agent/other_chains.py` chooses."""
+"""Serves one handler call's reads of other chains, at the blocks that `agent/reading/other_chains.py` chooses."""
 
 import asyncio
 from dataclasses import dataclass, field, replace
 
-from agent.chain_reads import ChainReads
-from agent.other_chains import OtherChain, OtherChains
-from agent.read_point import ReadPoint
+from agent.reading.chain_reads import ChainReads
+from agent.reading.other_chains import OtherChain, OtherChains
+from agent.reading.read_point import ReadPoint
 from hourglass.chain.port import Block
 from hourglass.reasons import Reason
 from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from itertools import accumulate, pairwise
 
-from agent.checks import (
+from agent.rules.checks import (
     ChainSnapshot,
     Identity,
     Rejection,
@@ -20,7 +20,7 @@ from agent.checks import (
     check_round,
     reject_unless,
 )
-from agent.signing_times import check_series_time
+from agent.rules.signing_times import check_series_time
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, encode_final_result, has_quorum
 from hourglass.reasons import Reason

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from agent.checks import ChainSnapshot
-from agent.state_changes import Scan
+from agent.reading.state_changes import Scan
+from agent.rules.checks import ChainSnapshot
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.port import Block
 from hourglass.common.bounded_cache import BoundedCache

@@ -8,19 +8,19 @@ start of the phase whose result is delivered. The condition is then evaluated by
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from agent.checks import ChainSnapshot, Identity, Rejection
-from agent.event_search import EventSearch, FoundEvents, SearchCache
+from agent.conditions.event_search import EventSearch, FoundEvents, SearchCache
+from agent.conditions.remote_deliveries import AlwaysDelivered
+from agent.conditions.view_conditions import ViewCalls
 from agent.handlers import Handlers, Invocation
-from agent.read_point import (
+from agent.reading.read_point import (
     ReadBlock,
     attempt_start_read_point,
     earliest_satisfied_block,
     earliest_satisfied_time,
     latest_read_point,
 )
-from agent.remote_deliveries import AlwaysDelivered
-from agent.signing_times import dated_parts, earliest_condition_time
-from agent.view_conditions import ViewCalls
+from agent.rules.checks import ChainSnapshot, Identity, Rejection
+from agent.rules.signing_times import dated_parts, earliest_condition_time
 from hourglass.certificate.digests import approval_digest
 from hourglass.chain.executions.approvals import explain_prefixed_approval, verified_approvals
 from hourglass.chain.port import Chain, ChainLog

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from agent.checks import ChainSnapshot
+from agent.rules.checks import ChainSnapshot
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Tick
 from messages.types import PhaseRequest
 

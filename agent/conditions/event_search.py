@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 
+from agent.conditions.remote_deliveries import DestinationChains, WatchedChains
 from agent.handlers import Handlers, Invocation
-from agent.remote_deliveries import DestinationChains, WatchedChains
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.block_time import SETTLED_SPAN
 from hourglass.chain.endpoints.block_ranges import read_in_ranges

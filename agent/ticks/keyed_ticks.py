@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import structlog
 
-from agent.checks import ChainSnapshot
-from agent.stream_values import encode_signed_value, median_count_after_tick
+from agent.rules.checks import ChainSnapshot
+from agent.ticks.stream_values import encode_signed_value, median_count_after_tick
 from hourglass.certificate.keyed_reduction import KeysDisputedError, decode_reports, reduce_keyed
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.common.bounded_cache import BoundedCache

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from typing import Any
 
-from agent.other_chains import OtherChain, OtherChains
+from agent.reading.other_chains import OtherChain, OtherChains
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.destination_config import AgentChainConfig

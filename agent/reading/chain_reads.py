@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
 
-from agent.read_limits import (
+from agent.reading.read_limits import (
     MAX_BLOCKS,
     MAX_BYTES,
     ReadBudget,
@@ -19,7 +19,7 @@ from agent.read_limits import (
     require_recent_state,
     unknown_transaction_error,
 )
-from agent.read_point import ReadPoint
+from agent.reading.read_point import ReadPoint
 from hourglass.chain.block_time import first_block_since, require_block
 from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size

@@ -7,7 +7,7 @@ the agent never signs before its head block has reached it. See "Signing after a
 
 from contextlib import suppress
 
-from agent.checks import ChainSnapshot, Rejection, reject_unless
+from agent.rules.checks import ChainSnapshot, Rejection, reject_unless
 from hourglass.certificate.slots import Slot
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import (

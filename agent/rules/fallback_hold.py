@@ -1,6 +1,6 @@
 """Decides how long an agent holds a backup aggregator's proposal for a tick. Performs no I/O."""
 
-from agent.checks import ChainSnapshot
+from agent.rules.checks import ChainSnapshot
 from hourglass.certificate.keyed_reduction import could_gain_key, decode_reports
 from hourglass.workflow.execution.aggregator_order import fallback_hold_s, key_wait_s
 from hourglass.workflow.streams.phase_tolerance import key_tolerance_of

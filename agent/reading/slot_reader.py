@@ -4,11 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 
-from agent.checks import ChainSnapshot, check_tick
-from agent.releases.port import ReleaseId
-from agent.signing_times import may_speculate_without_alarm
-from agent.state_changes import StateChanges
-from agent.stream_snapshots import (
+from agent.reading.state_changes import StateChanges
+from agent.reading.stream_snapshots import (
     MAX_AGE_S,
     MIN_STREAMS_TO_SCAN,
     REFRESH_S,
@@ -16,6 +13,9 @@ from agent.stream_snapshots import (
     Reading,
     StreamSnapshots,
 )
+from agent.releases.port import ReleaseId
+from agent.rules.checks import ChainSnapshot, check_tick
+from agent.rules.signing_times import may_speculate_without_alarm
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.loop_time import loop_time

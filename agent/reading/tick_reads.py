@@ -3,9 +3,9 @@
 import asyncio
 from dataclasses import replace
 
-from agent.checks import ChainSnapshot
 from agent.journal.block_log import BlockLog
-from agent.read_point import ReadBlock, ReadPoint
+from agent.reading.read_point import ReadBlock, ReadPoint
+from agent.rules.checks import ChainSnapshot
 from hourglass.chain.block_time import DatedBlock
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.loop_time import loop_time

@@ -5,9 +5,9 @@ from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
-from agent.checks import Rejection
-from agent.metrics import AgentMetrics
-from agent.tracing import AgentSpans
+from agent.rules.checks import Rejection
+from agent.telemetry.metrics import AgentMetrics
+from agent.telemetry.tracing import AgentSpans
 from hourglass.monitoring.tracing import NOOP_TRACER
 
 

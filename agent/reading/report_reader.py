@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from agent.checks import Rejection, ReportSnapshot
+from agent.rules.checks import Rejection, ReportSnapshot
 from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import format_contract_error

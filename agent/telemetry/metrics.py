@@ -7,9 +7,9 @@ from typing import Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
-from agent.proposal_conflicts import ProposalConflicts
 from agent.releases.policy import WAITING
 from agent.releases.port import Releases
+from agent.rules.proposal_conflicts import ProposalConflicts
 from agent.sandbox.quota import MIB, Quota
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import MAX_WORKFLOW_LABELS, AgentStream, count_by_workflow

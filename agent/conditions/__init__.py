@@ -1,0 +1,1 @@
+"""Evaluates the trigger conditions of CONDITIONAL phases."""

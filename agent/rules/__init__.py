@@ -1,0 +1,1 @@
+"""The rules that decide whether, and when, an operator may sign."""

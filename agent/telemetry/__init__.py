@@ -1,0 +1,1 @@
+"""An agent's metrics, traces and logged refusals."""

@@ -1,0 +1,1 @@
+"""An agent's steps for the ticks of a CONTINUOUS phase."""
